@@ -21,7 +21,7 @@ export const defaultMemoryPort = 9999;
  * API key.
  */
 export const ticketPrefix = 'ticket:';
-/** Precedes the id of the API key for which a ticket was issued, if there is one. */
+/** Precedes the id of the API key or session for which a ticket was issued, if there is one. */
 export const ticketKeySeparator = '/';
 
 /** Asks whether the holder of a ticket or certificate still has access. Its name is the first line. */

@@ -5,7 +5,11 @@ import { isPrivateWork, type Sharing } from '../../domain/tasks/privacy.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Owned, ownedBy } from '../../lib/principals.ts';
-import { type AuthenticatedCaller, permissionDenied } from '../../platform/http/api/caller.ts';
+import {
+  type AuthenticatedCaller,
+  type Caller,
+  permissionDenied,
+} from '../../platform/http/api/caller.ts';
 import type { Grants } from '../accounts/controller/grants.ts';
 import { taskResource } from '../accounts/model/grants.ts';
 import { allows, type Owners, type Subject } from './model/decide.ts';
@@ -14,7 +18,7 @@ import { type Action, type FactsOf, rules } from './model/rules.ts';
 /** The argument can be omitted for a rule that reads only the principal. */
 type Facts<Of extends Action> = undefined extends FactsOf<Of> ? [] : [facts: FactsOf<Of>];
 
-export interface Actor {
+export interface Actor extends Pick<Caller, 'accessChecks'> {
   readonly principal: Subject;
 }
 
@@ -78,9 +82,13 @@ export class Authoriser {
     );
   }
 
-  /** Throws PERMISSION_DENIED unless `mayRead` holds. */
-  requireRead(caller: Actor, work: Work, isGranted = false): void {
-    if (this.mayRead(caller, work, isGranted)) return;
+  /**
+   * Throws PERMISSION_DENIED unless `mayRead` holds. The caller's connection keeps this check, and ends when
+   * it fails. `require` keeps none, because a stream loses its other rights only with its credential or role.
+   */
+  requireRead(caller: Actor, work: Work, isGranted: () => boolean = () => false): void {
+    const check = () => this.mayRead(caller, work, isGranted());
+    if (check()) return void caller.accessChecks?.add(check);
     const { actor, role } = caller.principal;
     throw new MusterError(
       'PERMISSION_DENIED',

@@ -22,21 +22,24 @@ export interface TerminalAdapters {
 interface TerminalsDeps {
   readonly client: ControllerClient;
   readonly worker: Worker;
+  isLent(this: void): boolean;
 }
 
 export function terminalsModule(
   { log }: NodeContext,
   adapters: TerminalAdapters,
-  { client, worker }: TerminalsDeps,
-): NodeModule {
+  { client, worker, isLent }: TerminalsDeps,
+): NodeModule & { onLendingChanged(): void } {
   const terminals = new NodeTerminals({
     terminals: adapters.terminals,
     driver: adapters.driver,
     log,
+    offersShell: () => !isLent(),
     dial: (terminalId) => client.openChannel('terminals', terminalId),
   });
   return {
     stop: () => terminals.stop(),
+    onLendingChanged: () => terminals.closeRefusedShells(),
     linkHandlers: {
       terminal_request: (request) => terminals.serve(request),
       connection_request(request) {

@@ -62,6 +62,7 @@ before(async () => {
       const url = `wss://127.0.0.1:${cluster.apiServer.port}/internal/terminals/${id}`;
       return dialWebSocket(url, cluster.controller.id, joined.credentials, clock);
     },
+    offersShell: () => isAllowed,
     log: cluster.log,
   });
   void serveAll();

@@ -96,6 +96,7 @@ export function createWorkerModules(
     onChanged(): void {
       tasks.applyLending();
       void shares.applyShares();
+      terminals.onLendingChanged();
     },
   });
   const offeredCpus = (): number => lending.lending.state.cpus;
@@ -153,6 +154,11 @@ export function createWorkerModules(
     shares: () => lending.lending.state.rules,
     specs: () => worker.running().flatMap((key) => worker.find(key)?.assignment.spec ?? []),
   });
+  const terminals: ReturnType<typeof terminalsModule> = terminalsModule(context, adapters, {
+    client,
+    worker,
+    isLent: () => adapters.machineMode.isLent(),
+  });
   const shares: ReturnType<typeof sharesModule> = sharesModule(context, adapters, {
     link,
     gateway: gateway.gateway,
@@ -191,7 +197,7 @@ export function createWorkerModules(
       frozen,
       shares: () => lending.lending.state.rules,
     }),
-    terminals: terminalsModule(context, adapters, { client, worker }),
+    terminals,
     inventory,
     gateway,
     shares,

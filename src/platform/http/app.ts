@@ -153,6 +153,7 @@ function authenticate(
   const caller = authenticator.caller(raw);
   request.caller = {
     ...caller,
+    accessChecks: new Set(),
     request: contextOf(request),
     isStillAuthorised: () => server.isStillAuthorised({ raw, caller }),
   };
@@ -173,11 +174,15 @@ function isStillAuthorised(
     const { principal, isStillAuthorised: recheck } = authenticator.caller(raw);
     // An in-process request depends on the permissions of the request that started it.
     if (recheck?.() === false) return false;
+    if (isUntrustedNode(principal) && !isUntrustedNode(caller.principal)) return false;
     return principal !== null && (role === null || hasRole(principal.role, role));
   } catch {
     return false;
   }
 }
+
+const isUntrustedNode = (principal: Caller['principal']) =>
+  principal?.kind === 'node' && principal.isUntrusted === true;
 
 const routeMethods = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE'] as const;
 

@@ -38,8 +38,8 @@ type Protection = NonNullable<ServiceRoute['auth']>;
 
 interface AccessControlDeps {
   readonly clock: Clock;
-  /** Called when a client presents an invalid API key. */
-  keyRejected(address: string): void;
+  /** Called when the credentials have changed. */
+  changed(): void;
 }
 
 export class AccessControl {
@@ -57,10 +57,20 @@ export class AccessControl {
     this.#signinOrigin = signinOrigin;
     this.#keys = byId(credentials.filter(({ key }) => key !== undefined));
     this.#sessions = byId(credentials.filter(({ key }) => key === undefined));
+    this.#deps.changed();
+  }
+
+  /** Whether a credential that was once accepted is still valid. */
+  isCurrent({ id, key }: Credential): boolean {
+    return this.#unexpired((key === undefined ? this.#sessions : this.#keys).get(id)) !== undefined;
   }
 
   /** Returns the client's credential if the service admits it, and otherwise the response to send. */
-  check(request: RequestHead, protection: Protection, address: string): Credential | ProxyError {
+  check(
+    request: RequestHead,
+    protection: Protection,
+    onInvalidKey: () => void,
+  ): Credential | ProxyError {
     const fields = fieldsOf(request.lines);
     if (request.target.startsWith(`${callbackPath}?`))
       return this.#redeemTicket(request, fields, protection);
@@ -68,7 +78,7 @@ export class AccessControl {
     const found = key === undefined ? this.#byCookie(fields, protection) : this.#byKey(key);
     if (found === undefined) {
       if (key === undefined) return this.#requireSignin(request, fields);
-      this.#deps.keyRejected(address);
+      onInvalidKey();
       return withChallenge(keyRejected, fields);
     }
     // A browser adds a cookie or a remembered password to the requests of any page.
@@ -78,11 +88,11 @@ export class AccessControl {
   }
 
   /** Like `check`, but accepts only an API key, and leaves the access rule to the caller. */
-  checkKey(request: RequestHead, address: string): Credential | ProxyError {
+  checkKey(request: RequestHead, onInvalidKey: () => void): Credential | ProxyError {
     const key = apiKeyOf(fieldsOf(request.lines));
     if (key === undefined) return keyRequired;
     const found = this.#byKey(key);
-    if (found === undefined) this.#deps.keyRejected(address);
+    if (found === undefined) onInvalidKey();
     return found ?? keyRejected;
   }
 

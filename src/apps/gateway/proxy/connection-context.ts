@@ -8,12 +8,22 @@ import type { ProxyError } from './error-response.ts';
 import type { Downstream, Upstream } from './exchange.ts';
 import type { LoadBalancer } from './load-balancer.ts';
 
+/** A request, with the facts about its connection that decide whether it is admitted. */
+export interface Arrival {
+  readonly request: RequestHead;
+  readonly peerAddress: string;
+  /** False for plain HTTP, which is forwarded only for a direct port or a trusted proxy. */
+  readonly isTls: boolean;
+  /** The local port of a plain HTTP connection. */
+  readonly plainPort?: number | undefined;
+}
+
 /** A request that may be forwarded to its service. */
 export interface AdmittedRequest {
   readonly service: string;
   readonly request: RequestHead;
   readonly accessRecord: AccessRecord;
-  readonly client: ClientInfo;
+  readonly client: ClientInfo & { readonly user?: Credential };
   /** The client's API key, if the request is for the model endpoint and its body selects the service. */
   readonly modelKey?: Credential;
 }
@@ -29,10 +39,8 @@ export interface ConnectionContext {
   readonly replicas: LoadBalancer;
   now(): number;
   admit(
-    request: RequestHead,
-    address: string,
-    isSecure: boolean,
-    plainPort?: number,
+    arrival: Arrival,
+    downstream: Pick<Downstream, 'abortResponse'>,
   ): AdmittedRequest | AnsweredRequest;
   upstreamFor(admitted: AdmittedRequest, downstream: Downstream): Upstream;
   finishAccessRecord(record: AccessRecord): void;

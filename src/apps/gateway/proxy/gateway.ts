@@ -28,6 +28,7 @@ import {
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LinkedNetworks, Loopback } from '../../../lib/ports/network.ts';
 import { gatewayLimits } from '../limits.ts';
+import { admits } from '../model/access.ts';
 import type { GatewayReport } from '../model/access-log.ts';
 import { consoleLocation } from '../model/console-location.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
@@ -42,7 +43,7 @@ import { isGatewayHost, isWebPort, webPorts } from '../model/web-ports.ts';
 import type { GatewayListener, RelayRoute, ServiceCertificate } from '../ports.ts';
 import { AccessControl, isExemptRequest } from './access-control.ts';
 import { AccessLog, type AccessRecord } from './access-log.ts';
-import type { AdmittedRequest, AnsweredRequest } from './connection-context.ts';
+import type { AdmittedRequest, AnsweredRequest, Arrival } from './connection-context.ts';
 import { ReplicaConnections } from './connection-pool.ts';
 import type { ProxyError } from './error-response.ts';
 import { type Downstream, Exchange, type Upstream } from './exchange.ts';
@@ -51,6 +52,7 @@ import type { Http2Connections } from './http2-connections.ts';
 import { LoadBalancer } from './load-balancer.ts';
 import { LocalClients } from './local-clients.ts';
 import { ModelCatalogue, ModelRequest } from './model-endpoint.ts';
+import { OpenRequests } from './open-requests.ts';
 import { ProjectProxy } from './project-proxy.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
 import { Refusals } from './refusals.ts';
@@ -132,6 +134,7 @@ export class Gateway {
   readonly #connections = new ConnectionLimit(gatewayLimits.gatewayConnectionsMax);
   readonly #sockets = new Set<Socket>();
   readonly #clients = new Map<object, OpenClient>();
+  readonly #open = new OpenRequests();
   #http2: Http2Connections | null = null;
   #server: Server | null = null;
   #plainServer: PlainServer | null = null;
@@ -188,7 +191,7 @@ export class Gateway {
     });
     this.accessControl = new AccessControl({
       clock,
-      keyRejected: (address) => deps.authFailed('gateway', address),
+      changed: () => this.#open.invalidate(),
     });
     const trackConnection = (socket: Socket) => this.#track(socket);
     const shared = { clock, replicas: this.replicas, trackConnection };
@@ -342,6 +345,7 @@ export class Gateway {
     }
     this.#gatewayOnly = routes.gateway_only;
     this.#routes = routes;
+    this.#open.invalidate();
     this.#shareHttpsPort();
     this.#tunnels.setRoutes(routes);
     this.replicas.setRoutes(routes);
@@ -457,15 +461,39 @@ export class Gateway {
 
   /**
    * Selects the service of a request and checks the client's access to it. Every request passes through
-   * here, whatever its protocol.
-   * @param isTls False for plain HTTP, which is forwarded only for a direct port or a trusted proxy.
-   * @param plainPort The local port of a plain HTTP connection.
+   * here, whatever its protocol. The check is repeated until `finishAccessRecord`.
+   * @param downstream Is aborted when the check fails.
    */
   admit(
-    request: RequestHead,
-    peerAddress: string,
-    isTls: boolean,
-    plainPort = 0,
+    arrival: Arrival,
+    downstream: Pick<Downstream, 'abortResponse'>,
+  ): AdmittedRequest | AnsweredRequest {
+    const result = this.#decide(arrival, (address) => this.#deps.authFailed('gateway', address));
+    if ('response' in result) return result;
+    this.#open.add(result.accessRecord, {
+      downstream,
+      expiresAt: result.client.user?.expires_at,
+      isStillAdmitted: () => this.#isStillAdmitted(arrival, result),
+    });
+    return result;
+  }
+
+  #isStillAdmitted(arrival: Arrival, { service, client, accessRecord }: AdmittedRequest): boolean {
+    if (this.#isTunnelOnly) return false;
+    // The requests of a service that has been removed, or has left this node, may finish.
+    if (!this.replicas.has(service) && this.#gatewayOnly?.includes(service) !== true)
+      return client.user === undefined || this.accessControl.isCurrent(client.user);
+    const again = this.#decide(arrival, () => {});
+    if ('response' in again || again.service !== service) return false;
+    if (again.modelKey === undefined) return true;
+    // The body of a request to the model endpoint has selected another service.
+    const { auth } = this.#modelRoutes.find(({ name }) => name === accessRecord.service) ?? {};
+    return auth === undefined || admits(auth.rule, again.modelKey);
+  }
+
+  #decide(
+    { request, peerAddress, isTls, plainPort = 0 }: Arrival,
+    onInvalidKey: (address: string) => void,
   ): AdmittedRequest | AnsweredRequest {
     const client = clientOf(
       request,
@@ -506,7 +534,7 @@ export class Gateway {
     if (!isSecure) return { accessRecord, response: this.#httpsRedirect(request, client) };
     const { name: service, auth } = route;
     if (route.is_model_endpoint) {
-      const key = this.accessControl.checkKey(request, address);
+      const key = this.accessControl.checkKey(request, () => onInvalidKey(address));
       if ('status' in key) return { accessRecord, response: key };
       const response = new ModelCatalogue(this.#modelRoutes, key).respond(request);
       if (response !== null) return { accessRecord, response };
@@ -514,7 +542,7 @@ export class Gateway {
     }
     if (auth === undefined || isExemptRequest(request, auth))
       return { service, request, accessRecord, client: { address } };
-    const result = this.accessControl.check(request, auth, address);
+    const result = this.accessControl.check(request, auth, () => onInvalidKey(address));
     if ('status' in result) return { accessRecord, response: result };
     return { service, request, accessRecord, client: { address, user: result } };
   }
@@ -556,6 +584,7 @@ export class Gateway {
   }
 
   finishAccessRecord(record: AccessRecord): void {
+    this.#open.delete(record);
     this.accessLog.add(record, this.now());
   }
 
@@ -723,6 +752,7 @@ export class Gateway {
       this.#cancelSweep = null;
       const now = this.now();
       for (const client of this.#clients.values()) client.check(now);
+      this.#open.sweep(this.#deps.clock.wallNow());
       const isBusy = this.replicas.sweep();
       if (isBusy || this.#sockets.size > 0) this.#sweepLater();
     });

@@ -150,7 +150,10 @@ export class Http1Connection implements Downstream {
     if (!request.isKeepAlive) this.#closesAfterResponse = true;
     if (request.framing.kind !== 'none') this.#body = new BodyReader(request.framing);
     const plainPort = this.#isSecure ? undefined : this.#socket.localPort;
-    const result = this.#gateway.admit(request, this.#address, this.#isSecure, plainPort);
+    const result = this.#gateway.admit(
+      { request, peerAddress: this.#address, isTls: this.#isSecure, plainPort },
+      this,
+    );
     this.#accessRecord = result.accessRecord;
     if ('response' in result) return this.sendError(result.response);
     this.#exchange = this.#gateway.upstreamFor(result, this);

@@ -20,6 +20,7 @@ import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { fieldOf, HeadError, type ResponseHead, readRequest, tooLarge } from '../model/http1.ts';
 import { headersOf, lastChunkWith } from '../model/upstream-request.ts';
+import type { AccessRecord } from './access-log.ts';
 import type { AdmittedRequest, ConnectionContext } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
 import type { Downstream, InterimResponse, Upstream } from './exchange.ts';
@@ -90,7 +91,10 @@ export class Http2Connections {
     const request = text.length > gatewayLimits.gatewayHeadBytesMax ? tooLarge : readRequest(text);
     if (request instanceof HeadError)
       return respondWithError(stream, proxyErrorOf(request), 'GET', accept);
-    const result = this.#gateway.admit(request, address, true);
+    const result: ReturnType<ConnectionContext['admit']> = this.#gateway.admit(
+      { request, peerAddress: address, isTls: true },
+      { abortResponse: () => abort(stream, result.accessRecord) },
+    );
     stream.once('close', () => this.#gateway.finishAccessRecord(result.accessRecord));
     if ('response' in result) {
       result.accessRecord.status = result.response.status;
@@ -210,9 +214,13 @@ class Http2Exchange implements Downstream {
   }
 
   abortResponse(): void {
-    this.#target.accessRecord.isAborted = true;
-    this.#stream.close(constants.NGHTTP2_INTERNAL_ERROR);
+    abort(this.#stream, this.#target.accessRecord);
   }
+}
+
+function abort(stream: ServerHttp2Stream, record: AccessRecord): void {
+  record.isAborted = true;
+  stream.close(constants.NGHTTP2_INTERNAL_ERROR);
 }
 
 const lineEnd = Buffer.from('\r\n');

@@ -35,7 +35,14 @@ test('a client on the internet reaches only declared domains', async (t) => {
   gateway.setCustomCertificates({ certificates: [], acme_thumbprint: 'thumb' });
   const outcome = (address: string, host: string, target = '/', isSecure = true) => {
     // `admit` reads only these fields for a service without sign-in.
-    const result = gateway.admit({ method: 'GET', host, target } as RequestHead, address, isSecure);
+    const result = gateway.admit(
+      {
+        request: { method: 'GET', host, target } as RequestHead,
+        peerAddress: address,
+        isTls: isSecure,
+      },
+      { abortResponse() {} },
+    );
     return 'response' in result ? result.response.status : result.service;
   };
   const remote = '198.51.100.7';

@@ -545,6 +545,7 @@ export class Memory {
         const holder = {
           principal: actor,
           ...(caller.principal.kind === 'key' && { key_id: caller.principal.keyId }),
+          ...(caller.principal.kind === 'session' && { key_id: caller.principal.sessionId }),
         };
         const isGpu = handle === undefined ? gpu : isOnGpu(handle);
         const gpuTest = gpuTestOf(selector, input.gpu_id);

@@ -180,7 +180,7 @@ export const memoryMessages = defineMessages({
       key: Type.Optional(text(512)),
       node_id: Type.Optional(Id),
       name: Type.Optional(text(256)),
-      /** With `name`: the key for which the ticket was issued. */
+      /** With `name`: the key or session for which the ticket was issued. */
       key_id: Type.Optional(text(64)),
     },
     /** The name of the authenticated principal. */

@@ -110,10 +110,14 @@ export class Identities implements IdentitySource {
 
   /**
    * Returns the role of the principal that memory servers know by this name, or null if it is gone.
-   * @param keyId The API key with which the principal got its ticket.
+   * @param credentialId The API key or session with which the principal got its ticket.
    */
-  roleOfMemoryName(name: string, keyId?: string): ApiRole | null {
-    if (keyId !== undefined && !this.#keys.valid(keyId)) return null;
+  roleOfMemoryName(name: string, credentialId?: string): ApiRole | null {
+    const hasEnded =
+      credentialId !== undefined &&
+      !this.#keys.valid(credentialId) &&
+      !this.#sessions.list().some(({ id }) => id === credentialId);
+    if (hasEnded) return null;
     const actor = /^(user|key):/.test(name) ? name.replace(/\/[\d.]+/, '') : name;
     return this.memoryNameOf(actor) === name ? this.roleOfAnyOwner(actor) : null;
   }

@@ -283,7 +283,7 @@ export class TaskOperations {
         },
       );
     }
-    access.requireRead(caller, found, 'state' in found && isGranted(caller, found));
+    access.requireRead(caller, found, () => 'state' in found && isGranted(caller, found));
     if ('items' in found && found.items !== null && found.indexes !== undefined)
       throw new MusterError('INVALID_ARGUMENT', `${text} has the results of only some items`, {
         details: '--reuse has skipped the items whose results were in the local directory',
@@ -594,7 +594,7 @@ export class TaskOperations {
     states?: readonly TaskState[],
   ): Promise<TaskRecord> {
     const task = await this.find(text, caller, states);
-    this.#deps.access.requireRead(caller, task, this.#deps.isGranted(caller, task));
+    this.#deps.access.requireRead(caller, task, () => this.#deps.isGranted(caller, task));
     return task;
   }
 

@@ -26,6 +26,8 @@ interface NodeTerminalsDeps {
   readonly driver: Pick<Driver, 'stdin'>;
   /** Opens a channel back to the requesting controller. */
   dial(terminalId: string): Promise<Channel>;
+  /** Whether the machine offers shells. `closeRefusedShells` repeats this check. */
+  offersShell(): boolean;
   readonly log: Log;
 }
 
@@ -35,7 +37,7 @@ interface NodeTerminalsDeps {
  */
 export class NodeTerminals {
   readonly #deps: NodeTerminalsDeps;
-  readonly #open = new Set<Channel>();
+  readonly #open = new Map<Channel, Request>();
   /**
    * The terminals of tasks that were started with `-t`, by attempt. An entry remains briefly after
    * its command exits.
@@ -59,10 +61,16 @@ export class NodeTerminals {
     void work.finally(() => this.#sessions.delete(work));
   }
 
+  /** Ends the shells on the machine if it no longer offers any. Terminals in tasks end with their tasks. */
+  closeRefusedShells(): void {
+    if (this.#deps.offersShell()) return;
+    for (const [channel, request] of this.#open) if (request.task_id === undefined) channel.close();
+  }
+
   /** Closes all terminals and waits for them to end. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    for (const channel of this.#open) channel.close();
+    for (const channel of this.#open.keys()) channel.close();
     const close = (terminal: TaskTerminal) => terminal.close();
     await Promise.allSettled([...this.#taskTerminals.values()].map((opened) => opened.then(close)));
     await Promise.all(this.#sessions);
@@ -70,7 +78,7 @@ export class NodeTerminals {
 
   async #serve(request: Request): Promise<void> {
     const channel = await this.#deps.dial(request.terminal_id);
-    this.#open.add(channel);
+    this.#open.set(channel, request);
     try {
       const exit = await this.#runSession(request, channel);
       if (exit)

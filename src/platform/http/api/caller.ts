@@ -70,6 +70,11 @@ export interface Caller {
    * cannot be revoked.
    */
   isStillAuthorised?(): boolean;
+  /**
+   * The checks of resources that have admitted the request. The `Authoriser` adds them, and every long-lived
+   * response repeats them. Absent if the call has no connection.
+   */
+  readonly accessChecks?: Set<() => boolean>;
 }
 
 /** An authenticated caller. */
