@@ -2,10 +2,11 @@
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
+import { dependantsOf } from '../../platform/removals/controller.ts';
 import { slurm } from './api.ts';
 import type { SlurmDeps } from './controller/deps.ts';
 import { submitEpilogue } from './controller/epilogue.ts';
-import { shareHome, unshareOrphanedHomes } from './controller/home.ts';
+import { homesOf, shareHome, unshareOrphanedHomes } from './controller/home.ts';
 import { listJobs, listNodes } from './controller/list.ts';
 import { cancelJob, holdJob, requeueJob, signalJob } from './controller/manage.ts';
 import { JobNumbers } from './controller/numbers.ts';
@@ -19,6 +20,7 @@ export function slurmModule(
   const numbers = new JobNumbers(context.store, others.queue.dispatcher, others.arrays);
   const deps = { ...others, context, numbers };
   const module: ControllerModule = {
+    dependants: { user: ({ id }) => dependantsOf('stops', 'share', homesOf(deps, id)) },
     start: () => numbers.start(),
     onRegister(nodeId) {
       // The link accepts requests once the registration is complete.

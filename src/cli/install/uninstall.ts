@@ -23,6 +23,7 @@ import { type Cli, commandName } from '../cli.ts';
 import { findSurvivors, survivorsText } from '../daemon/survivors.ts';
 import { down, leave, type Membership, readLocalMembership } from '../daemon/up-down.ts';
 import { requireConfirmation } from '../prompt.ts';
+import { noteRemoval } from '../removal.ts';
 import { adoptionLeftovers } from './adoption-record.ts';
 import { removeUpgradeTemporaries } from './replace-executable.ts';
 import { setupPath } from './setup-program.ts';
@@ -99,6 +100,10 @@ export async function uninstall(
   );
   const volumes = data ? (await Promise.all(attempts.map(storedVolumes))).flat() : [];
   await printList(cli, 'These volumes will be deleted permanently:', volumes);
+  if (data && node.isUp && !node.isController) {
+    const preview = (await cli.localClient()).request('GET /node/removal');
+    await noteRemoval(cli, await preview.catch(() => ({})));
+  }
   await printList(cli, 'The following will be kept:', stays);
   if (removals.length === 0) return 0;
   if (!yes && !(await requireConfirmation(cli, 'uninstalling requires confirmation'))) return 1;
@@ -220,6 +225,7 @@ function nodeRemovals(
     ? [
         {
           description: `the local node, which will leave its cluster${withTasks}`,
+          // The confirmation of the uninstallation has listed the losses.
           remove: () => leave(cli, [], { force, yes: true, acceptLoss: true }),
         },
       ]

@@ -8,11 +8,15 @@ import type { LocalWork } from '../../core/worker/node/local-replicas.ts';
 import type { LendingChange } from '../../domain/nodes/lending-change.ts';
 import type { LendingState } from '../../domain/nodes/lending-rules.ts';
 import { MusterError, reworded, toMusterError, uncaughtErrorLogEntry } from '../../lib/errors.ts';
+import { unlessAborted } from '../../lib/unless-aborted.ts';
 import { isEphemeral } from '../../platform/config/model/config.ts';
 import type { LossAcceptance, RemovalView } from '../../platform/removals/model.ts';
 import type { Host, ShutdownOptions } from './host.ts';
 import { createNodeModules, type NodeModules, type NodeModulesDeps } from './modules.ts';
 import type { WorkerModules } from './worker-modules.ts';
+
+/** A controller that does not respond must not keep an owner from taking back a share or the machine. */
+const previewTimeoutMs = 3000;
 
 interface Deps extends NodeModulesDeps {
   /** Rejects with INVALID_CONFIG if the daemon would not start again. */
@@ -138,7 +142,8 @@ export class Node implements Host {
   }
 
   async previewRemoval(share: string | undefined): Promise<RemovalView> {
-    return await this.#controller.previewRemoval(share);
+    const preview = this.#controller.previewRemoval(share);
+    return await unlessAborted(preview, AbortSignal.timeout(previewTimeoutMs));
   }
 
   get #controller() {

@@ -3,6 +3,7 @@
  * Each route names the dependant, and needs `accept_loss` exactly if the dependant would be lost.
  */
 import assert from 'node:assert/strict';
+import { hash } from 'node:crypto';
 import { after, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { runCli } from '../../cli/testing.ts';
@@ -185,6 +186,17 @@ const dependencies: { [Kind in Target['kind']]: Record<string, Dependency<Kind>>
       module: 'volumeTransfers',
       effect: 'remains',
       add: ({ name }) => addVolume(cluster.joined.nodeId, `user:${name}`),
+    },
+    'a shared home': {
+      module: 'slurm',
+      effect: 'stops',
+      async add({ name }) {
+        const { id, connect } = await newNode();
+        const path = `/home/${name}`;
+        const share = `home-${name}-${hash('sha256', id + path).slice(0, 12)}`;
+        await connect({ directories: [path], named_directories: { [share]: path } });
+        return `the home directory ${path}`;
+      },
     },
     'a secret': {
       module: 'secrets',

@@ -20,6 +20,15 @@ const refusal = (details: string) =>
 const homeShareName = (user: string, nodeId: string, path: string) =>
   `home-${user}-${hash('sha256', `${nodeId}${path}`).slice(0, 12)}`;
 
+/** Describes the home directories that are shared with a user, and whose shares end with that user. */
+export function homesOf({ nodeDirectory }: SlurmDeps, user: string): string[] {
+  return nodeDirectory.list().flatMap(({ id, name: node, lending }) =>
+    Object.entries(lending?.rules.named_directories ?? {})
+      .filter(([name, path]) => name === homeShareName(user, id, path))
+      .map(([, path]) => `the share of the home directory ${path} on ${node}`),
+  );
+}
+
 /**
  * Stops sharing the homes of removed users on a node. It never rejects, because it runs again whenever the
  * node registers. The grant identifies the user, whose name may have a new holder by then.
