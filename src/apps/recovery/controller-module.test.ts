@@ -10,7 +10,7 @@ import { recoveryModule } from './controller-module.ts';
 import type { SealedState } from './model/link-messages.ts';
 
 const write = (key: string, body?: object): Write => {
-  const [collection, id = ''] = key.split('/') as [CollectionName, string];
+  const [collection, id] = key.split('/') as [CollectionName, string];
   return body
     ? { kind: 'document.put', collection, id, body }
     : { kind: 'document.delete', collection, id };
@@ -41,7 +41,7 @@ async function startController(
   kept?: SealedState,
 ) {
   const sent: SealedState[] = [];
-  let onCommit = (_: readonly Write[]) => {};
+  let onCommit: (writes: readonly Write[]) => void = () => {};
   const context = {
     store,
     clock: createSystemClock(),

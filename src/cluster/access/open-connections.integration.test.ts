@@ -69,7 +69,7 @@ const dial = (path: string) =>
     node.credentials,
     systemClock,
   );
-const shell = { argv: ['/bin/cat'], env: {}, directory: '/' };
+const shell = { argv: ['/bin/cat'], env: {}, directory: '/' } as const;
 const terminals = new NodeTerminals({
   terminals: new HostTerminals({
     ptys: new HelperPtys({ clock: systemClock, newMark: () => `open-${process.pid}-${newName()}` }),

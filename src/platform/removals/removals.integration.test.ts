@@ -141,7 +141,7 @@ const dependencies: { [Kind in Target['kind']]: Record<string, Dependency<Kind>>
       module: 'memory',
       effect: 'loses',
       async add({ id }) {
-        await modules.memory.linkHandlers?.persistent_regions?.({ count: 2 }, id);
+        modules.memory.linkHandlers?.persistent_regions?.({ count: 2 }, id);
         return '2 persistent memory regions';
       },
     },
