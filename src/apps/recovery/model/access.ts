@@ -1,5 +1,5 @@
 /** The users and the valid credentials, so that a promotion revives none that ended after its backup. */
-import { hash } from 'node:crypto';
+import { crc32 } from 'node:zlib';
 import type { ApiKeyRecord } from '../../../cluster/accounts/model/api-key.ts';
 
 export const accessCollections = ['users', 'api_keys', 'sessions', 'signin_links', 'join_codes'];
@@ -21,10 +21,12 @@ const isUser = (key: string) => key.startsWith('users/');
 /** The id of a session is a long hash, and the state must fit in one message. */
 const shortKeyOf = (key: string) => (isUser(key) ? key : key.slice(0, 32));
 const digestOf = (body: unknown) =>
-  body === undefined ? undefined : hash('sha256', JSON.stringify(body)).slice(0, 16);
+  body === undefined ? undefined : crc32(JSON.stringify(body)).toString(16);
 
-/** Only a controller writes these documents, and every credential may have this field. */
-const expiryOf = (body: unknown) => (body as { expiresAt?: number | null }).expiresAt ?? null;
+function expiryOf(body: unknown): number | null {
+  // Only a controller writes these documents, and every credential may have this field.
+  return (body as { expiresAt?: number | null }).expiresAt ?? null;
+}
 
 /** Whether a write may end access. A new user or credential can wait for the next state. */
 export function mayEndAccess(key: string, before: unknown, after: unknown): boolean {

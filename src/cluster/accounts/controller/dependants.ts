@@ -9,7 +9,10 @@ import {
 } from '../../../platform/removals/controller.ts';
 import type { ApiKeyRecord } from '../model/api-key.ts';
 import type { Identities } from './identities.ts';
-import type { OwnedWork } from './user-operations.ts';
+
+interface OwnedWork {
+  activeOf(owner: string): readonly string[];
+}
 
 export const keyTarget = ({ id, name }: ApiKeyRecord): Target => ({ kind: 'key', id, name });
 export const userTarget = (name: string): Target => ({ kind: 'user', id: name, name });

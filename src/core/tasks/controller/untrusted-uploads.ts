@@ -36,9 +36,10 @@ export class UntrustedUploads {
   }
 
   async start(): Promise<void> {
-    // Only `record` writes the collection.
-    for (const { id, body } of await this.#store.documents(collection))
+    for (const { id, body } of await this.#store.documents(collection)) {
+      // Only `record` writes the collection.
       this.#remember(id, body as Upload);
+    }
   }
 
   /** The record is durable, because the result can arrive after a restart or a failover. */
