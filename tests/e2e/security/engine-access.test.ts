@@ -42,7 +42,8 @@ for (const runtime of ['dockerd', 'podman']) {
 
     test('a rank never runs in the engine, where any machine could reach it', async () => {
       const run = `run --nodes 1 --image ${image}`;
-      assert.match(await as('admin', `${run} ${probe}`), mappedRoot);
+      const ofRank = await as('admin', `${run} ${probe}`);
+      assert.match(ofRank.replace('[0] ', ''), mappedRoot);
       assert.match(
         await as('admin', `${run} --isolation container ${probe}`),
         /any machine could reach a rank/,
