@@ -148,8 +148,9 @@ export function assignedSpec({ spec, group }: Pick<TaskRecord, 'spec' | 'group'>
 }
 
 /**
- * Returns the id of the job array whose tasks may share a sandbox with this attempt. A retry gets its own, as
- * does a result that is to be reused or verified.
+ * Returns the name of the tasks that may share a sandbox with this attempt: those of one job array, between
+ * two retries of that array. A task's second attempt gets its own sandbox, as does a result that is to be
+ * reused or verified.
  */
 export function seriesOf({
   group,
@@ -157,9 +158,10 @@ export function seriesOf({
   givenBack = 0,
   spec,
 }: Pick<TaskRecord, 'group' | 'attempt' | 'givenBack' | 'spec'>): string | undefined {
-  const isRetry = attempt - givenBack > 1 || (group?.generation ?? 0) > 0;
+  const isRetry = attempt - givenBack > 1;
   const needsOwn = spec.fresh_sandbox || spec.reuse || (spec.verify ?? spec.nodes) !== undefined;
-  return group?.index === undefined || isRetry || needsOwn ? undefined : group.id;
+  if (group?.index === undefined || isRetry || needsOwn) return undefined;
+  return group.generation > 0 ? `${group.id}.${group.generation}` : group.id;
 }
 
 /** One entry of the append-only audit log. */
