@@ -1,6 +1,7 @@
 /** Tests for collecting an attempt's outcome and uploading its outputs. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../../lib/errors.ts';
@@ -153,9 +154,9 @@ test('outputs that are too many to list are packed into one archive', async () =
           collectTree: async () =>
             Array.from({ length: count }, (_, index) => ({ ...file, path: `${name}${index}` })),
           missing: async () => [],
-          stream: () => ({ sizeBytes }),
+          stream: () => ({ sizeBytes, body: Readable.from([Buffer.from('x')]) }),
         },
-        files: { storeFile: async () => 'hash' },
+        files: { storeFile: async () => 'hash', storeSmallBlob: async () => 'hash' },
       },
       new AbortController().signal,
     );

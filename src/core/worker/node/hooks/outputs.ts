@@ -1,5 +1,6 @@
 /** Uploads the output files of an exited attempt to the controller. */
 
+import { buffer } from 'node:stream/consumers';
 import type { Assignment } from '../../../../domain/tasks/assignment.ts';
 import {
   isRegularFile,
@@ -14,6 +15,7 @@ import { MusterError, toMusterError } from '../../../../lib/errors.ts';
 import { packTimes } from '../../../../lib/packed-times.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import type { Log } from '../../../../lib/ports/log.ts';
+import { forEachConcurrently } from '../../../../lib/slots.ts';
 import type { ControllerFiles } from '../../../../platform/link/ports.ts';
 import type { ProducedFile, WorkFiles } from '../../../task-files/ports/work-files.ts';
 import type { AttemptHook } from '../attempt-hook.ts';
@@ -23,6 +25,8 @@ import { type FoundFile, findChanges, findDeclared } from './produced-files.ts';
 
 /** The JSON size of one entry in the output list, excluding its path. */
 const listedFileBytes = 155;
+const smallGroupSize = 128;
+const concurrentFiles = 4;
 /** The entry for the archive of a large set of files. */
 const archive = { path: 'outputs.tar', mode: 0o644 };
 
@@ -133,22 +137,40 @@ async function storeEach(
   outputs: OutputFile[],
 ): Promise<readonly FoundFile[]> {
   const { taskId } = assignment;
-  const store = async (file: FoundFile) => {
-    const { path, mode, base64 } = file;
-    const read = () => deps.workFiles.stream(assignment, [file], false);
-    const sizeBytes = base64 === undefined ? read().sizeBytes : file.sizeBytes;
-    const sha256 = await withRetry(deps, abort, () =>
-      base64 === undefined
-        ? deps.files.storeFile(async () => read().body, sizeBytes, taskId)
-        : deps.files.storeSmallBlob(Buffer.from(base64, 'base64'), taskId),
-    );
-    return { path, sha256, size_bytes: sizeBytes, mode };
-  };
   const files = entries.filter(isRegularFile);
-  // Small files share one request.
-  if (files.every(({ base64 }) => base64 !== undefined))
-    outputs.push(...(await Promise.all(files.map(store))));
-  else for (const file of files) outputs.push(await store(file));
+  const streamOf = (file: FoundFile) => deps.workFiles.stream(assignment, [file], false);
+  const stored = new Map<FoundFile, OutputFile>();
+  const store = async (file: FoundFile, content?: Buffer) => {
+    const sizeBytes = content?.length ?? streamOf(file).sizeBytes;
+    const sha256 = await withRetry(deps, abort, () =>
+      content === undefined
+        ? deps.files.storeFile(async () => streamOf(file).body, sizeBytes, taskId)
+        : deps.files.storeSmallBlob(content, taskId),
+    );
+    stored.set(file, { path: file.path, sha256, size_bytes: sizeBytes, mode: file.mode });
+  };
+  const contentOf = async (file: FoundFile) =>
+    file.base64 === undefined
+      ? await buffer(streamOf(file).body)
+      : Buffer.from(file.base64, 'base64');
+  const small = files.filter(({ base64, sizeBytes }) =>
+    files.length > 1 ? sizeBytes <= taskLimits.smallFilesBytesMax : base64 !== undefined,
+  );
+  try {
+    // Small files that are stored at the same moment share a request and its flushes.
+    for (let at = 0; at < small.length; at += smallGroupSize) {
+      const group = small.slice(at, at + smallGroupSize);
+      const contents = new Map<FoundFile, Buffer>();
+      await forEachConcurrently(group, concurrentFiles, async (file) =>
+        contents.set(file, await contentOf(file)),
+      );
+      await forEachConcurrently(group, group.length, (file) => store(file, contents.get(file)));
+    }
+    const others = files.filter((file) => !stored.has(file));
+    await forEachConcurrently(others, concurrentFiles, store);
+  } finally {
+    outputs.push(...files.flatMap((file) => stored.get(file) ?? []));
+  }
   const keyOf = ({ path, sha256, mode = 0o644 }: OutputFile) => `${sha256} ${mode} ${path}`;
   const inputs = new Set(specWithReceived(assignment).inputs?.map(keyOf));
   const equal = new Set(outputs.flatMap((file) => (inputs.has(keyOf(file)) ? file.path : [])));
