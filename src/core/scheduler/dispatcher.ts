@@ -630,7 +630,7 @@ export class Dispatcher {
   }
 
   #assignment(
-    { record, account, interruption, rendezvous, demand }: ActiveTask,
+    { record, account, interruption, rendezvous, demand, array }: ActiveTask,
     node: SchedulerNode,
   ): OutgoingMessage {
     const { gpus, volumes } = node;
@@ -651,6 +651,7 @@ export class Dispatcher {
       shareRights: owner.shareRights?.(),
       interruption,
       rendezvous,
+      ownInputs: array && (record.spec.inputs?.length ?? 0) - (array.spec.inputs?.length ?? 0),
     });
   }
 

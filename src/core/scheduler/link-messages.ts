@@ -87,6 +87,8 @@ export const taskMessages = defineMessages({
         ),
         /** The attempt may share a sandbox with others that have the same value and account. */
         series: Type.Optional(text(64)),
+        /** How many of the last `inputs` come from the task's item, and not from its job array. */
+        own_inputs: Type.Optional(Type.Integer({ minimum: 1 })),
         /** The service whose replica this is. The node keeps the files that it writes. */
         service_id: Type.Optional(text(64)),
         /** Attempts with the same value share one reservation, and must run one at a time. */

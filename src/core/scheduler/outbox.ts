@@ -201,6 +201,7 @@ export function assignDraft(
     shareRights,
     interruption,
     rendezvous,
+    ownInputs = 0,
   }: {
     readonly leaseMs: number;
     readonly account: string;
@@ -214,6 +215,7 @@ export function assignDraft(
     readonly shareRights?: string | undefined;
     readonly interruption?: string | undefined;
     readonly rendezvous?: Rendezvous | undefined;
+    readonly ownInputs?: number | undefined;
   },
 ): OutgoingMessage {
   const { env: environment = {}, ...payload } = assignedSpec(record);
@@ -241,6 +243,7 @@ export function assignDraft(
         ...(interruption && { interruption }),
         ...(rendezvous && { rendezvous }),
         ...(series !== undefined && { series }),
+        ...(ownInputs > 0 && { own_inputs: ownInputs }),
         ...(record.group?.kind === 'service' && { service_id: record.group.id }),
         ...(record.bundle !== undefined && { bundle: record.bundle }),
         ...(record.givenBack && { given_back: record.givenBack }),

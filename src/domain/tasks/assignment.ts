@@ -34,6 +34,8 @@ export interface Assignment {
   readonly hostPaths?: HostPathTerms;
   /** The attempt may share a sandbox with others that have the same value and account. */
   readonly series?: string;
+  /** How many of the last `spec.inputs` come from the task's item, and not from its job array. */
+  readonly ownInputs?: number;
   /** The id of the service whose replica this is. */
   readonly serviceId?: string;
   /** Attempts with the same value share one reservation, and run one at a time. */

@@ -415,6 +415,7 @@ export class Executor {
       ...(task.share_rights && { shareRights: task.share_rights }),
       ...(task.is_untrusted && { isUntrusted: true }),
       ...(task.series !== undefined && { series: task.series }),
+      ...(task.own_inputs && { ownInputs: task.own_inputs }),
       ...(task.service_id !== undefined && { serviceId: task.service_id }),
       ...(task.bundle !== undefined && { bundle: task.bundle }),
       ...(task.interruption && { interruption: task.interruption }),

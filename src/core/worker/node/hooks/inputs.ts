@@ -3,6 +3,7 @@
  * synced files, in that order of precedence. Trees are mounted if that gives the same result as a copy.
  */
 
+import type { Assignment } from '../../../../domain/tasks/assignment.ts';
 import { isRegularFile, withoutTimes } from '../../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
@@ -23,12 +24,15 @@ interface Deps {
   readonly files: Pick<ControllerFiles, 'fetchBlob'>;
 }
 
+const seenInputsMax = 1000;
+
 type BlobRef = Pick<TreeEntry, 'sha256' | 'size_bytes'>;
 
 export function inputsHook(
   deps: Deps & { readonly files: Pick<ControllerFiles, 'readSmallBlob'> },
 ): AttemptHook {
   const { workFiles } = deps;
+  const isWorthKeeping = reuseTest();
   return {
     name: 'inputs',
     async prepare(attempt, { syncTree, environment, isForSetup }) {
@@ -62,6 +66,7 @@ export function inputsHook(
       const cached = [directories, environment, syncTree].filter((name) => name !== undefined);
       const large = inputs
         .filter((file) => file.size_bytes >= taskLimits.mountedInputBytesMin)
+        .filter((file) => isWorthKeeping(assignment, file))
         .toSorted((a, b) => b.size_bytes - a.size_bytes)
         .slice(0, taskLimits.mountedInputsMax);
       // A setup command is observed in a plain directory, and the driver renames uploads out of it.
@@ -97,6 +102,22 @@ export function inputsHook(
       }
       return others.length > 0 ? { trees: others } : undefined;
     },
+  };
+}
+
+/**
+ * Returns a function that tests whether another attempt is likely to use a large input. The file of a job
+ * array's item is not, until a second attempt has it. A tree would only cost a mount, and fill the disk.
+ */
+function reuseTest(): (assignment: Assignment, file: TreeEntry) => boolean {
+  /** Oldest first. */
+  const seen = new Set<string>();
+  return ({ spec: { inputs = [] }, ownInputs }, { path, sha256 }) => {
+    const isOwn = ownInputs && inputs.slice(-ownInputs).some((own) => own.path === path);
+    if (!isOwn || seen.has(sha256)) return true;
+    const [oldest = ''] = seen;
+    if (seen.add(sha256).size > seenInputsMax) seen.delete(oldest);
+    return false;
   };
 }
 
