@@ -85,8 +85,18 @@ export class Downloads {
       await this.#cli.note(`muster: omitted from the outputs: ${printable(metadata.omitted)}`);
     if (outputs.length === 0 && !(metadata.directories ?? metadata.links)) return nothing;
     const isLarge = outputs.some((file) => file.size_bytes >= handoverBytesMin);
-    const read = (path: string) =>
+    const open = (path: string) =>
       this.#client.readOutput(id, path, isLarge ? this.#cli.openHandover : undefined);
+    const { expectedOutputs } = await import('../../client/delivery/selection.ts');
+    const { ReadAhead } = await import('../../client/read-ahead.ts');
+    const ahead = new ReadAhead(
+      (options.read ? [] : expectedOutputs(task, options.selection)).map((file) => ({
+        key: file.path,
+        sizeBytes: file.size_bytes,
+        open: () => this.#client.readOutput(id, file.path),
+      })),
+    );
+    const read = async (path: string) => (await ahead.take(path)) ?? (await open(path));
     const delivered = await this.#transfer(outputs, { read, ...options }, (delivery, all) =>
       delivery.saveTask(task, all),
     ).catch(this.#withFetchHint);

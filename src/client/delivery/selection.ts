@@ -1,8 +1,14 @@
 /** Decides which of a task's outputs a download covers. A node cannot make a client write any other file. */
 
 import { posix } from 'node:path';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { withOutputChanges } from '../../domain/tasks/changed-files.ts';
-import { destinationOf, resolveLinks, type StoredEntry } from '../../domain/tasks/file-tree.ts';
+import {
+  destinationOf,
+  resolveLinks,
+  type StoredEntry,
+  unchangedTest,
+} from '../../domain/tasks/file-tree.ts';
 import { matchesPatterns } from '../../lib/glob.ts';
 
 export interface Selection {
@@ -47,6 +53,18 @@ export function selectOutputs(
     files: takesChanges ? entries : entries.filter(mayMatch(globs)),
     unmatched: globs.filter((glob) => !entries.some(mayMatch([glob]))),
   };
+}
+
+/** Returns the stored outputs that a download is likely to request, in that order. */
+export function expectedOutputs(
+  { outputs, output_metadata: metadata }: Pick<TaskView, 'outputs' | 'output_metadata'>,
+  selection: Selection,
+): readonly StoredEntry[] {
+  const isUnchanged = unchangedTest(metadata?.unchanged);
+  const changed = outputs.filter((file, at) => !file.packed_files && !isUnchanged(at));
+  return selection.takesChanges
+    ? changed
+    : changed.filter(({ path }) => matchesPatterns(selection.patterns, path));
 }
 
 /** Replaces a link to an unselected target with the target's files, which the API serves at both paths. */
