@@ -6,7 +6,8 @@ import type { Cli } from './cli.ts';
 import { truncateText } from './render/text-width.ts';
 
 const redrawMs = 100;
-const barWidth = 24;
+/** A bar is shorter if the line has details. */
+const barWidths = { plain: 24, detailed: 10 };
 const clearLine = '\r\x1b[K';
 /** Transfers up to this size finish too quickly to need a progress bar. */
 const progressThresholdBytes = 1 << 20;
@@ -18,17 +19,20 @@ export interface ProgressState {
   readonly elapsedMs: number;
   /** Formats an amount. */
   readonly unit: (amount: number) => string;
+  /** Further figures, which follow the amounts. */
+  readonly details?: readonly string[];
 }
 
 /** Formats a line such as `sending data.csv [######      ] 25 % 3 MiB of 12 MiB, 2s left`. */
 export function progressLine(state: ProgressState, width: number): string {
-  const { label, done, total, elapsedMs, unit } = state;
+  const { label, done, total, elapsedMs, unit, details = [] } = state;
+  const barWidth = details.length > 0 ? barWidths.detailed : barWidths.plain;
   const fraction = total === 0 ? 1 : Math.min(1, done / total);
   const filled = Math.round(fraction * barWidth);
   const bar = '#'.repeat(filled) + ' '.repeat(barWidth - filled);
   const leftMs = fraction > 0 && fraction < 1 ? (elapsedMs * (1 - fraction)) / fraction : 0;
   const left = elapsedMs > 1000 && leftMs > 0 ? `, ${formatDuration(leftMs)} left` : '';
-  const amounts = `${unit(done)} of ${unit(total)}`;
+  const amounts = [`${unit(done)} of ${unit(total)}`, ...details].join(', ');
   return truncateText(`${label} [${bar}] ${Math.floor(fraction * 100)} % ${amounts}${left}`, width);
 }
 
@@ -46,6 +50,7 @@ export function showProgress(
   label: string,
   total: number,
   unit: (amount: number) => string,
+  detailsNow: () => readonly string[] = () => [],
 ): Progress {
   const { err } = cli;
   if (!err.isTty || cli.quiet) return silent;
@@ -58,7 +63,7 @@ export function showProgress(
       const now = performance.now();
       if (now - drawnAt < redrawMs) return;
       drawnAt = now;
-      const state = { label, done, total, elapsedMs: now - startedAt, unit };
+      const state = { label, done, total, elapsedMs: now - startedAt, unit, details: detailsNow() };
       const line = progressLine(state, (err.columns ?? 80) - 1);
       // Ignore write errors. If the terminal has closed, the command's next write reports that.
       err.write(clearLine + line).catch(() => {});

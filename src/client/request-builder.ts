@@ -28,6 +28,8 @@ export interface BuiltApiRequest {
 }
 
 const idempotentRoutes: ReadonlySet<Route> = new Set([
+  'POST /arrays/:id/items',
+  'POST /arrays/room',
   'POST /slurm/jobs',
   'POST /slurm/jobs/:id/cancel',
   'POST /secrets',

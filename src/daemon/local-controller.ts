@@ -324,7 +324,13 @@ export class LocalController {
     // role.
     if (!this.#noteServedSet()) return;
     const settings = Object.entries(config).filter(([key]) => leaderSettings.test(key));
-    const blobs = new FileBlobs(join(home, 'blobs'), context.clock, limits.blobsKeepFreeBytes);
+    const cache = new FileBlobs(join(home, 'cache'), context.clock);
+    const blobs = new FileBlobs(
+      join(home, 'blobs'),
+      context.clock,
+      limits.blobsKeepFreeBytes,
+      cache,
+    );
     await blobs.start();
     this.#role = new ControllerRole({
       home,

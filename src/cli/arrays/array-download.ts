@@ -4,9 +4,16 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import type { Delivered } from '../../client/delivery/delivery.ts';
 import { hashIn } from '../../client/delivery/file-states.ts';
-import { normalizeGlob, selectionOf } from '../../client/delivery/selection.ts';
+import {
+  expectedOutputs,
+  normalizeGlob,
+  type Selection,
+  selectionOf,
+} from '../../client/delivery/selection.ts';
 import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { ReadAhead } from '../../client/read-ahead.ts';
+import { handoverBytesMin } from '../../core/task-files/model/handover.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { shellWords } from '../../lib/command-text.ts';
@@ -50,6 +57,7 @@ export class ArrayDownload {
   readonly #isDelivered = new Map<number, boolean>();
   /** The values of the items that have files. */
   readonly #values = new Map<number, readonly string[]>();
+  #ahead = new ReadAhead([]);
   #unclaimed: SkippedItems | undefined;
   #noticesLeft = reportedItemsMax;
   #hasExpired = false;
@@ -58,6 +66,8 @@ export class ArrayDownload {
   #partialCount = 0;
   /** Whether any file has been saved. */
   hasFiles = false;
+  /** The size of the stored outputs that have been saved. */
+  savedBytes = 0;
 
   constructor(cli: Cli, client: MusterClient, id: string, options: ArrayFetchOptions) {
     const { directory, plan, skipped, patterns } = options;
@@ -82,6 +92,26 @@ export class ArrayDownload {
     return `${fetchHint(id)} ${shellWords([...patterns, ...into, ...(all ? ['--all'] : [])])}`.trim();
   }
 
+  /** Announces the results that will be added next, so that their files are downloaded concurrently. */
+  expect(results: readonly JobArrayResultView[]): void {
+    const expected = results.flatMap((result) => {
+      const { task, files: included = [] } = result;
+      return expectedOutputs(task, this.#selectionOf(result))
+        .filter(({ path }) => !included.some((file) => file.path === path))
+        .map(({ path, size_bytes: sizeBytes }) => ({
+          key: `${task.id} ${path}`,
+          sizeBytes,
+          open: () => this.#client.readOutput(task.id, path),
+        }));
+    });
+    this.#ahead = new ReadAhead(expected);
+  }
+
+  #selectionOf({ task, declared_outputs: declared = [] }: JobArrayResultView): Selection {
+    const { patterns } = this.#options;
+    return selectionOf(task, patterns.length > 0 ? patterns : declared);
+  }
+
   /** @param signal Stops the download. With it, the caller handles Ctrl-C itself. */
   async add(result: JobArrayResultView, array: JobArrayView, signal?: AbortSignal): Promise<void> {
     const { task, values } = result;
@@ -104,6 +134,7 @@ export class ArrayDownload {
       ));
     const hasSaved = [stored, retained].some((it) => it && it.files.length > 0);
     this.hasFiles ||= hasSaved || (hasFiles && stored !== undefined);
+    if (stored?.files.length) for (const file of task.outputs) this.savedBytes += file.size_bytes;
     if (hasSaved) await this.#labelDirectories(array, place);
     if (task.state !== 'completed') return void (this.#partialCount += Number(hasSaved));
     this.#isDelivered.set(index, stored !== undefined && retained !== undefined);
@@ -185,18 +216,19 @@ export class ArrayDownload {
     }
   }
 
-  async #fetchStored(
-    { task, declared_outputs: declared = [], files: included = [] }: JobArrayResultView,
-    place: Place,
-  ): Promise<Delivered> {
-    const { patterns } = this.#options;
-    const selection = selectionOf(task, patterns.length > 0 ? patterns : declared);
+  async #fetchStored(result: JobArrayResultView, place: Place): Promise<Delivered> {
+    const { task, files: included = [] } = result;
+    const selection = this.#selectionOf(result);
     const appended = task.outputs.length > 0 ? appendedPaths(commandsOf(task.command)) : [];
     const contents = new Map(included.map((file) => [file.path, file.content_base64]));
     const read = async (path: string) => {
       const content = contents.get(path);
       if (content !== undefined) return Readable.from([Buffer.from(content, 'base64')]);
-      return await this.#client.readOutput(task.id, path, this.#cli.openHandover);
+      const isLarge = task.outputs.some((file) => file.size_bytes >= handoverBytesMin);
+      return (
+        (await this.#ahead.take(`${task.id} ${path}`)) ??
+        (await this.#client.readOutput(task.id, path, isLarge ? this.#cli.openHandover : undefined))
+      );
     };
     return await this.#downloads
       .outputs(task, { ...place, selection, read, appended })

@@ -1,7 +1,5 @@
 /** Submits the items of `muster map` with their files, except those that `--reuse` skips. */
-import { posix } from 'node:path';
 import type { RecordEntry } from '../../client/delivery/batch-record.ts';
-import { contentOf, type FileState, observe } from '../../client/delivery/file-states.ts';
 import { scanDirectory } from '../../client/sync/scan.ts';
 import {
   type Element,
@@ -10,7 +8,7 @@ import {
   parseScript,
 } from '../../core/tasks/arrays/model/placeholders.ts';
 import { packageSelectionFields } from '../../domain/tasks/packages.ts';
-import type { TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { pick } from '../../lib/pick.ts';
 import type { Cli } from '../cli.ts';
@@ -23,17 +21,19 @@ import {
   pathWordsOf,
   scriptTextOf,
 } from '../tasks/implied-inputs.ts';
-import { sendInputs } from '../tasks/inputs.ts';
 import { taskInputOf } from '../tasks/pipelines.ts';
 import { impliedFilesOf, prepareSpec, withInputs } from '../tasks/prepare-spec.ts';
 import { commandsOf, commandsOfScript, type SimpleCommand } from '../tasks/shell-commands.ts';
 import { type RunOptions, returnedPatterns } from '../tasks/spec.ts';
 import { submit } from './actions.ts';
-import { confirmSecrets, type ItemSource, itemSources, localFilesOf } from './item-files.ts';
+import { itemSources, localFilesOf } from './item-files.ts';
 import type { BatchPlan } from './reuse/batch-plan.ts';
 import { SkippedItems } from './reuse/skipped-items.ts';
 import { syncedTreeOf } from './reuse/synced-tree.ts';
 import { EarlierResults, recipeOf } from './reuse/up-to-date.ts';
+import { DueItems } from './stream/due-items.ts';
+import { firstPageOf } from './stream/first-page.ts';
+import { uploadPage } from './stream/upload-page.ts';
 
 type Words = readonly string[];
 
@@ -80,32 +80,33 @@ export async function runBatch(cli: Cli, batch: Batch, given: RunOptions): Promi
   if (!given.detach && (due.length === 0 || !given.keepOrder)) await skipped?.printBefore(Infinity);
   if (due.length === 0) return 0;
 
-  const sources = due.map(sourcesOf);
-  await confirmSecrets(cli, sources.flat());
-  const states = plan
-    ? sources.map((all) => localFilesOf(all).map((it) => observe(it, startedAtMs)))
-    : [];
-  const sent = await sendItemFiles(cli, sources, spec);
   const hasOwnResults = (directory: string) =>
     earlier?.paths.values().some((path) => path.startsWith(`${directory}/`)) ?? false;
   const directories = await directoriesOf(common, due, given, hasOwnResults);
   const whole = withInputs(spec, directoryEntries(directories.common, spec));
-  const items = due.map(({ values }, at) => {
-    const item = { values: [...values], ...sent[at] };
-    const own = directories.ofItems[at] ?? [];
-    if (own.length === 0) return item;
-    const inputs = [...(whole.inputs ?? []), ...(item.inputs ?? [])];
-    return withInputs(item, directoryEntries(own, { ...item, inputs }));
-  });
-  const inputs: Record<number, readonly FileState[]> = {};
-  for (const [at, { index }] of due.entries())
-    if (states[at]?.length)
-      inputs[index] = withUploadedContent(states[at], sources[at], sent[at]?.inputs);
-  const isSubset = due.length < call.elements.length;
-  const numbering = isSubset && { item_indexes: due.map(({ index }) => index) };
-  return await submit(cli, { spec: whole, items, shell: isShell, ...numbering }, given, {
+  const list = await DueItems.survey(
+    cli,
+    whole.inputs ?? [],
+    due.length,
+    due.values().map((element, at) => ({
+      ...element,
+      sources: sourcesOf(element),
+      directories: directories.ofItems[at] ?? [],
+    })),
+  );
+  const page = await firstPageOf(await cli.client(), list, given.detach === true);
+  const { items, inputs } = await uploadPage(cli, list, page, { isRecorded: Boolean(plan) });
+  const selection = {
+    spec: whole,
+    items,
+    shell: isShell,
+    ...(items.length < due.length && { item_count: due.length }),
+    ...(due.length < call.elements.length && { item_indexes: due.map(({ index }) => index) }),
+  };
+  return await submit(cli, selection, given, {
     tagOf,
     call,
+    list,
     ...(plan && { plan: { ...plan, inputs } satisfies BatchPlan }),
     ...(skipped && { skipped }),
   });
@@ -162,40 +163,6 @@ async function noteUpToDate(cli: Cli, count: number, total: number, isSkipping: 
   if (count === 0) return;
   const state = `${count} of ${counted(total, 'item')} ${count === 1 ? 'is' : 'are'} up to date`;
   await cli.note(`muster: ${state}${isSkipping ? '' : '; --reuse would skip them'}`);
-}
-
-async function sendItemFiles(
-  cli: Cli,
-  sources: readonly (readonly ItemSource[])[],
-  spec: TaskSpec,
-) {
-  const flags = sources.map((all) =>
-    all.flatMap(({ local, path, kind }) => (kind === 'present' ? [] : { local, path })),
-  );
-  if (flags.every(({ length }) => length === 0)) return [];
-  const sent = await sendInputs(cli, flags, spec.inputs);
-  // A directory that an item names may contain the command's script.
-  const keyOf = ({ path, sha256 }: TreeEntry) => `${sha256} ${path}`;
-  const common = new Set(spec.inputs?.map(keyOf));
-  return sent.map((item) =>
-    item.inputs ? { ...item, inputs: item.inputs.filter((it) => !common.has(keyOf(it))) } : item,
-  );
-}
-
-/** Takes the hashes from the upload, so that recording a result need not read its inputs again. */
-function withUploadedContent(
-  states: readonly FileState[],
-  sources: readonly ItemSource[] = [],
-  uploaded: readonly TreeEntry[] = [],
-): readonly FileState[] {
-  // Only a file that keeps its path can be matched with its upload.
-  if (sources.some(({ local, path }) => posix.normalize(local) !== posix.normalize(path)))
-    return states;
-  const entries = new Map(uploaded.map((entry) => [entry.path, entry]));
-  return states.map(([path, version, content]) => {
-    const { size_bytes: sizeBytes = 0, mode = 0, sha256 } = entries.get(path) ?? {};
-    return [path, version, sha256 === undefined ? content : contentOf(sizeBytes, mode, sha256)];
-  });
 }
 
 /** Finds the local directories that all items write into, and the further ones of each item. */

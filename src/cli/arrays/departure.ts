@@ -29,6 +29,8 @@ interface FollowedArray {
   readonly isMultiNode: boolean;
   /** Returns a clause with the command that continues where this one ends. */
   comeBack(this: void): string;
+  /** Whether some items still wait for their files. */
+  isUploading(this: void): boolean;
 }
 
 /** Handles signals from its construction until it is disposed of. */
@@ -92,9 +94,9 @@ export class Departure {
     }
     const failure = toMusterError(error instanceof OutputClosed ? error.failure : error);
     if (this.#hasEnded || this.cancelledBy) throw failure;
-    const { id, comeBack } = this.#array;
+    const { id, comeBack, isUploading } = this.#array;
     // The hint of a failed download already has the command.
-    const hint = error instanceof OutputClosed ? `; ${comeBack()}` : '';
+    const hint = error instanceof OutputClosed || isUploading() ? `; ${comeBack()}` : '';
     const hints = [failure.suggestion, `${id} was not cancelled${hint}`];
     throw reworded(failure, { suggestion: hints.filter(Boolean).join('; ') });
   }

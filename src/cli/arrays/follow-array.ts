@@ -9,6 +9,7 @@ import { shellWords } from '../../lib/command-text.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
+import { formatSize } from '../../lib/size.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { type Progress, showProgress } from '../progress.ts';
 import { type FailureHints, failureHints, inclusionHint } from '../tasks/failure-hints.ts';
@@ -20,12 +21,14 @@ import {
   taskExitCode,
   undeclaredNotice,
 } from '../tasks/notices.ts';
+import { fetchHint } from '../tasks/outputs.ts';
 import type { ArrayDownload } from './array-download.ts';
 import { Departure } from './departure.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
-import { printResult, RepeatedErrors } from './item-output.ts';
+import { printResult, RepeatedErrors, readStdoutAhead } from './item-output.ts';
 import { RetryAdvice } from './retry-advice.ts';
 import type { SkippedItems } from './reuse/skipped-items.ts';
+import type { ItemStream } from './stream/item-stream.ts';
 
 /** Long-poll timeout for the next result. */
 const waitMs = 20_000;
@@ -44,6 +47,8 @@ export interface FollowArrayOptions {
   readonly keepOrder?: boolean;
   /** Fetches the files as tasks end. */
   readonly files?: ArrayDownload;
+  /** Sends the items that the job array still lacks. */
+  readonly stream?: ItemStream | undefined;
   /** Returns the prefix for the output lines of the task with an index. */
   readonly tagOf?: (index: number) => string;
   /** The command line of `muster map`, for the hint that corrects it. */
@@ -69,13 +74,16 @@ export async function readArray(
   options: FollowArrayOptions,
   signal?: AbortSignal,
 ): Promise<JobArrayView> {
-  const { keepOrder = false, isOnce = false, files } = options;
+  const { keepOrder = false, isOnce = false, files, stream } = options;
   const order = keepOrder ? 'index' : 'ended';
   let after: number | undefined;
   let bar: { readonly count: ReturnType<typeof showProgress>; shown: number } | undefined;
   let resultCount = 0;
   const explainer = waitExplainer(cli, options);
   const receiver = resultReceiver(cli, client, options, signal);
+  using cleanup = new DisposableStack();
+  const reading = cleanup.adopt(new AbortController(), (it) => it.abort());
+  void stream?.run(AbortSignal.any([reading.signal, ...(signal ? [signal] : [])]));
   try {
     for (;;) {
       const timeout_ms = isOnce ? 0 : explainer.timeoutMs();
@@ -84,7 +92,12 @@ export async function readArray(
         client.request('GET /arrays/:id/results', query),
       );
       if (signal?.aborted) throw new MusterError('UNAVAILABLE', 'stopped following the job array');
-      bar ??= { count: showProgress(cli, id, array.count, String), shown: 0 };
+      bar ??= {
+        count: showProgress(cli, id, array.count, String, () => transfersOf(options)),
+        shown: 0,
+      };
+      await stream?.untilPlanned();
+      receiver.expect(results.filter((result) => !result.is_replaced));
       for (const result of results) {
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
         if (result.is_replaced) continue;
@@ -97,6 +110,8 @@ export async function readArray(
       const ended = array.done + array.failed + array.cancelled;
       bar.count.add(ended - bar.shown);
       bar.shown = ended;
+      // The items that were sent before an error are delivered first.
+      if (stream?.failure && results.length === 0 && isStarved(array)) throw stream.failure;
       const hasReadAll = results.length === 0 && array.ended_at !== null;
       // A download counts the deleted results as missing.
       if (hasReadAll && resultCount < array.done && !files?.isExpected)
@@ -116,6 +131,32 @@ export async function readArray(
   }
 }
 
+/** Whether all items that the job array has received have ended, and it waits for more. */
+function isStarved({ count, done, failed, cancelled, ...array }: JobArrayView): boolean {
+  const awaitedCount = array.awaited_items?.count;
+  return array.ended_at === null && count - done - failed - cancelled === awaitedCount;
+}
+
+function transfersOf({ stream, files }: FollowArrayOptions): readonly string[] {
+  const percent = stream?.totalBytes ? (100 * stream.sentBytes) / stream.totalBytes : undefined;
+  return [
+    ...(percent === undefined ? [] : [`uploaded ${Math.floor(percent)} %`]),
+    ...(files?.savedBytes ? [`downloaded ${formatSize(files.savedBytes)}`] : []),
+  ];
+}
+
+/** Returns a clause with the command that continues an upload, unless the controller has all items. */
+export function continuationOf(
+  stream: ItemStream | undefined,
+  command: string,
+): string | undefined {
+  const count = stream?.awaitedCount ?? 0;
+  const subject = count === 1 ? '1 item waits for its' : `${count} items wait for their`;
+  return count > 0
+    ? `${subject} files; continue in this directory with: ${command} --follow`
+    : undefined;
+}
+
 /** Prints the output of each result, and fetches its files. */
 function resultReceiver(
   cli: Cli,
@@ -125,7 +166,12 @@ function resultReceiver(
 ) {
   const repeated = new RepeatedErrors();
   let noticesLeft = reportedFailuresMax;
+  let stdout = readStdoutAhead(client, []);
   return {
+    expect(results: readonly JobArrayResultView[]): void {
+      if (!isSilent) stdout = readStdoutAhead(client, results);
+      files?.expect(results);
+    },
     async add(result: JobArrayResultView, array: JobArrayView): Promise<void> {
       const { task } = result;
       const labels = {
@@ -134,7 +180,11 @@ function resultReceiver(
       };
       const isRepeated = repeated.has(result, labels);
       await skipped?.printBefore(task.index ?? 0);
-      if (!isSilent) await printResult(cli, client, result, labels, !isRepeated);
+      if (!isSilent)
+        await printResult(cli, client, result, labels, {
+          printsErrors: !isRepeated,
+          ahead: stdout,
+        });
       await files?.add(result, array, signal);
       onResult?.(task);
       if (namesFailure(task, array, isRepeated) && noticesLeft-- > 0)
@@ -162,19 +212,22 @@ function namesFailure(task: TaskView, array: JobArrayView, isRepeated: boolean):
  * Prints once why none of the array's tasks is running, as `run` does for one task, and once why it is
  * paused. A terminal also shows what the nodes are preparing.
  */
-function waitExplainer(cli: Cli, { isSilent, isOnce }: FollowArrayOptions) {
-  const isDue = { waiting: !isSilent && !isOnce, paused: true };
+function waitExplainer(cli: Cli, { isSilent, isOnce, stream }: FollowArrayOptions) {
+  const isDue = { waiting: !isSilent && !isOnce, paused: true, starved: !isOnce };
   let preparation: string | null = null;
   return {
-    timeoutMs: () => (isDue.waiting || preparation !== null ? explainAfterMs : waitMs),
-    async explain({ state, reason, is_paused: isPaused }: JobArrayView, bar: Progress) {
+    timeoutMs: () =>
+      isDue.waiting || preparation !== null || stream?.awaitedCount ? explainAfterMs : waitMs,
+    async explain(array: JobArrayView, bar: Progress) {
+      if (stream && isStarved(array)) return;
+      const { state, reason, is_paused: isPaused } = array;
       const previous = preparation;
       preparation = state === 'running' && !isSilent ? reason : null;
       if (preparation !== null && preparation !== previous) {
         await bar.end();
         printStatus(cli, `muster: ${preparation}`);
       }
-      const cause = isPaused ? 'paused' : 'waiting';
+      const cause = isPaused ? 'paused' : isStarved(array) ? 'starved' : 'waiting';
       if (!isDue[cause] || state !== 'queued' || reason === null) return;
       isDue[cause] = false;
       await bar.end();
@@ -208,11 +261,17 @@ export async function followArray(
   const { files } = options;
   const follow = `follow it with: ${commandName()} tasks logs ${id} --follow`;
   const comeBack = () => {
-    if (files === undefined) return follow;
+    const upload = continuationOf(options.stream, files?.commandFor(id) ?? fetchHint(id));
+    if (upload !== undefined || files === undefined) return upload ?? follow;
     const fetch = `fetch its outputs with: ${files.commandFor(id)} --follow`;
     return files.isExpected ? fetch : `${follow}, and ${fetch}`;
   };
-  using departure = new Departure(cli, client, { id, isMultiNode, comeBack });
+  using departure = new Departure(cli, client, {
+    id,
+    isMultiNode,
+    comeBack,
+    isUploading: () => Boolean(options.stream?.awaitedCount),
+  });
   const { signal } = departure;
   let reusedCount = 0;
   let replaced: string | undefined;

@@ -107,12 +107,15 @@ export function localFilesOf(sources: readonly ItemSource[]): Words {
   return paths.length > 1 ? [...new Set(paths)] : paths;
 }
 
+export function mayBeSecret({ local, kind, isDirectory }: ItemSource): boolean {
+  return kind === 'implied' && !isDirectory && hasSecretName(local);
+}
+
 /** A pattern such as `*` can match a key that the user did not mean to send. */
 export async function confirmSecrets(cli: Cli, sources: readonly ItemSource[]): Promise<void> {
-  const secrets = sources.flatMap(({ local, kind, isDirectory }) => {
-    const isSuspect = kind === 'implied' && !isDirectory && hasSecretName(local);
-    return isSuspect && isLikelySecret(local, local, statOf(local)?.size ?? 0) ? local : [];
-  });
+  const secrets = sources
+    .filter(mayBeSecret)
+    .flatMap(({ local }) => (isLikelySecret(local, local, statOf(local)?.size ?? 0) ? local : []));
   const suggestion = 'remove it from the list, or add --input {} to send every item';
   await confirmSending(cli, [...new Set(secrets)], 'may contain secrets', suggestion);
 }

@@ -2,6 +2,7 @@
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { ReadAhead } from '../../client/read-ahead.ts';
 import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import type { JobArrayResultView } from '../../core/tasks/arrays/api.ts';
 import { printable } from '../../lib/printable.ts';
@@ -41,12 +42,30 @@ export class RepeatedErrors {
   }
 }
 
+/** Downloads the long stdout of several results concurrently. */
+export function readStdoutAhead(
+  client: MusterClient,
+  results: readonly JobArrayResultView[],
+): ReadAhead {
+  const long = results.filter(
+    ({ stdout }) => Buffer.byteLength(stdout.tail_base64, 'base64') < stdout.size_bytes,
+  );
+  return new ReadAhead(
+    long.map(({ task, stdout }) => ({
+      key: task.id,
+      sizeBytes: stdout.size_bytes,
+      open: () => client.readLog(task.id, { stream: 'stdout' }),
+    })),
+  );
+}
+
+/** @param options `ahead` comes from `readStdoutAhead`. */
 export async function printResult(
   cli: Cli,
   client: MusterClient,
   { task, stdout, stderr }: JobArrayResultView,
   labels: Labels,
-  printsErrors: boolean,
+  { printsErrors, ahead }: { readonly printsErrors: boolean; readonly ahead: ReadAhead },
 ): Promise<void> {
   // If the command could not start, print the reason, which is more informative than the sandbox's
   // own error output.
@@ -61,10 +80,11 @@ export async function printResult(
   for (const [stream, { size_bytes: size, tail_base64: tail }, output] of streams) {
     if (size === 0 || (stream === 'stderr' && !printsErrors)) continue;
     const bytes = Buffer.from(tail, 'base64');
+    const read = stream === 'stdout' ? await ahead.take(task.id) : undefined;
     // The result includes only the tail of long output, so read the log in that case.
     await printOutput(
       output,
-      bytes.length >= size ? [bytes] : logOf(client, task.id, stream),
+      bytes.length >= size ? [bytes] : (read ?? logOf(client, task.id, stream)),
       labels,
     );
   }

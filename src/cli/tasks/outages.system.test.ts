@@ -87,7 +87,11 @@ async function throughOutage(
   cwd: string,
   direction: Direction,
   args: readonly string[],
-  { signal = 'SIGKILL', ...options }: CliOptions & { signal?: NodeJS.Signals | undefined } = {},
+  {
+    signal = 'SIGKILL',
+    isBuffered = false,
+    ...options
+  }: CliOptions & { signal?: NodeJS.Signals | undefined; isBuffered?: boolean } = {},
 ) {
   const ownHome = await mkdtemp(join(directory, 'relay-'));
   const relay = await startRelay(nodeSocketPath(ownHome), direction, 1.5 * mebibyte);
@@ -104,7 +108,7 @@ async function throughOutage(
   try {
     await Promise.race([relay.stalled, ended.then(() => assert.fail(`no transfer: ${stderr}`))]);
     // Data that is still on its way is lost with the connection.
-    if (direction === 'down' && options.program === undefined)
+    if (direction === 'down' && options.program === undefined && !isBuffered)
       await until('the data has been saved', async () => (await sizeOfFiles(cwd)) >= mebibyte);
     await stopController(signal);
     relay.close();
@@ -160,7 +164,11 @@ for (const [kind, size, declared, flags] of downloads)
     const script = `mkdir data; head -c 6M /dev/urandom | split -d -a 4 -b ${size} - data/; cat data/* | sha256sum`;
     const id = await muster('run', '--detach', '--array', '1-1', ...declared, 'sh', '-c', script);
     await muster('tasks', 'wait', id);
-    const { passedBytes } = await throughOutage(cwd, 'down', ['fetch', id, ...flags]);
+    // Files that are downloaded concurrently stay in memory until they are complete.
+    const isBuffered = kind === 'several files';
+    const { passedBytes } = await throughOutage(cwd, 'down', ['fetch', id, ...flags], {
+      isBuffered,
+    });
     const hash = await hashOfFiles(join(cwd, 'data'));
     assert.equal(await muster('tasks', 'logs', id), `${hash}  -`);
     // Starting again would take 7.5 MiB. An archive has headers, and a node does send its files again.

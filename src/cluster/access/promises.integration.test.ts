@@ -113,10 +113,11 @@ const generators: Readonly<Record<string, (step: Step) => object>> = {
 /** Why the other changing endpoints that non-admins can call have no generator. */
 const exemptions: Readonly<Record<string, RegExp>> = {
   'changes no work':
-    /\/(plan|check|lookup|ping|pull|fetched|snapshots)$|\/(blobs|packages|session|sign|login|user|memory|notif)/,
+    /\/(plan|check|lookup|ping|pull|fetched|snapshots|room)$|\/(blobs|packages|session|sign|login|user|memory|notif)/,
   'only ends, delays or repeats what was admitted':
     /^DELETE|\/(cancel|pause|resume|revoke|timeout|scale|restart|acknowledge|reports)$/,
   'creates its tasks or services like a generated request': /\/(projects|slurm|command|spawn)/,
+  'rejects every credential that could not submit the work itself': /\/arrays\/\{id\}\/items$/,
   'needs real files or a second node':
     /\/(volumes|applications)\/\{id\}\/(archive|move|replication|promote|backup-settings)$/,
 };

@@ -33,6 +33,11 @@ export const taskLimits = {
    * `muster map` rejects a list file that is larger.
    */
   arrayListsBytesMax: 64 << 20,
+  /**
+   * Total size of the item lists that arrive in pages, as those of a large `muster map` do. An item with a
+   * file needs about 250 bytes. One owner may use half. Enforced in the same way as `arraysMax`.
+   */
+  streamedListsBytesMax: 2 * 2 ** 30,
   /** Elements in one job array, and lines in one list of `muster map`. */
   arrayElementsMax: 1_000_000,
   /** Values in one item of a job array. A submission with more is rejected. */
@@ -44,8 +49,8 @@ export const taskLimits = {
   /** Size of the grid that `muster map` builds for a remote caller. A larger one is rejected. */
   remoteCombinationsBytesMax: 1 << 20,
   /**
-   * Total number of per-element files in one job array. A request with more is rejected with HTTP
-   * 400.
+   * Total number of per-element files in one request for a job array. A request with more is rejected
+   * with HTTP 400.
    */
   arrayFilesMax: 1_000_000,
   /**

@@ -119,6 +119,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/arrays/g1/inputs', 'submitter'],
   ['GET', '/api/v1/arrays/g1/archive', 'viewer'],
   ['POST', '/api/v1/arrays', 'submitter', { spec, array: { first: 1, last: 1 } }],
+  ['POST', '/api/v1/arrays/room', 'submitter', {}],
+  ['POST', '/api/v1/arrays/g999/items', 'submitter', { offset: 1, items: [{ text: 'a' }] }],
   ['POST', '/api/v1/arrays/g999/restart', 'submitter', {}],
   ['POST', '/api/v1/arrays/g999/cancel', 'submitter', {}],
   ['POST', '/api/v1/arrays/g999/retry', 'submitter', {}],

@@ -4,6 +4,8 @@ import type { Installation } from '../installation.ts';
 
 /** The collections that `populate` need not fill, with the reason. */
 export const exemptions: Readonly<Partial<Record<CollectionName, string>>> = {
+  'array-items': 'is newer than the baseline',
+  'array-pages': 'is newer than the baseline',
   deleted_files: 'needs several controllers; only its ids are read',
   fetched_outputs: 'is newer than the baseline',
   journal: 'needs several controllers',

@@ -3,7 +3,8 @@
  * in the user's cache until then. A missing plan only costs work.
  */
 import { hash } from 'node:crypto';
-import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { constants } from 'node:fs';
+import { appendFile, mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { FileState } from '../../../client/delivery/file-states.ts';
 import { defaultCacheDirectory } from '../../../client/sync/sync-state.ts';
@@ -18,8 +19,8 @@ export interface BatchPlan {
   readonly recipe: string;
   /** Whether the command can see the number of its item. */
   readonly usesIndex: boolean;
-  /** The local files of each item that has any, by its index. */
-  readonly inputs: Readonly<Record<number, readonly FileState[]>>;
+  /** The local files of each item that has any, by its index, until its result has been recorded. */
+  readonly inputs: Record<number, readonly FileState[]>;
   readonly synced?: SyncedTree;
 }
 
@@ -41,7 +42,7 @@ export function keyOf(
 const directoryOf = ({ env }: Cli) => join(defaultCacheDirectory(env), 'batches');
 
 /** Every cluster numbers its job arrays from 1. */
-const pathOf = (cli: Cli, { id, created_at: createdAt }: Submitted) =>
+export const planPathOf = (cli: Cli, { id, created_at: createdAt }: Submitted): string =>
   join(directoryOf(cli), hash('sha256', `${id} ${createdAt}`));
 
 /** Never rejects. */
@@ -49,7 +50,7 @@ export async function savePlan(cli: Cli, array: Submitted, plan: BatchPlan): Pro
   const directory = directoryOf(cli);
   const save = async () => {
     await mkdir(directory, { recursive: true, mode: 0o700 });
-    await writeFile(pathOf(cli, array), JSON.stringify(plan));
+    await writeFile(planPathOf(cli, array), JSON.stringify(plan));
     for (const name of await readdir(directory))
       if ((await stat(join(directory, name))).mtimeMs < Date.now() - keptMs)
         await rm(join(directory, name));
@@ -57,16 +58,33 @@ export async function savePlan(cli: Cli, array: Submitted, plan: BatchPlan): Pro
   await succeeds(save());
 }
 
+/** Adds the inputs of further items to the plan, and as another line to its file. Never rejects. */
+export async function extendPlan(
+  cli: Cli,
+  array: Submitted,
+  plan: BatchPlan,
+  inputs: BatchPlan['inputs'],
+): Promise<void> {
+  Object.assign(plan.inputs, inputs);
+  const flag = constants.O_WRONLY | constants.O_APPEND;
+  await succeeds(appendFile(planPathOf(cli, array), `\n${JSON.stringify(inputs)}`, { flag }));
+}
+
 export async function loadPlan(cli: Cli, array: Submitted): Promise<BatchPlan | undefined> {
   if (cli.remoteCaller !== null) return undefined;
-  // Only `savePlan` writes the file, and an incomplete one is not valid JSON.
-  const parse = (text: string) => JSON.parse(text) as BatchPlan;
-  return await readFile(pathOf(cli, array), 'utf8')
+  const parse = (text: string) => {
+    const [first = '', ...others] = text.split('\n');
+    // Only this module writes the file, and an incomplete line is not valid JSON.
+    const plan = JSON.parse(first) as BatchPlan;
+    for (const line of others) Object.assign(plan.inputs, JSON.parse(line));
+    return plan;
+  };
+  return await readFile(planPathOf(cli, array), 'utf8')
     .then(parse)
     .catch(() => undefined);
 }
 
 /** Never rejects. */
 export async function forgetPlan(cli: Cli, array: Submitted): Promise<void> {
-  if (cli.remoteCaller === null) await succeeds(rm(pathOf(cli, array)));
+  if (cli.remoteCaller === null) await succeeds(rm(planPathOf(cli, array)));
 }

@@ -63,6 +63,7 @@ export class Recorder {
     // A file that the item has edited in place is compared as a result.
     const written = new Set(results.map(([path]) => posix.join(this.#directory, path)));
     const own = (this.#plan.inputs[index] ?? []).filter(([path]) => !written.has(path));
+    delete this.#plan.inputs[index];
     const shared = await this.#syncedPartOf(
       result,
       new Set([...written, ...own.map(([path]) => path)]),

@@ -87,6 +87,12 @@ export const JobArray = namedObject('JobArray', {
       description: 'whether it starts no tasks until there is space for their outputs',
     }),
   ),
+  awaited_items: Type.Optional(
+    Type.Object(
+      { count: Count, first_index: Count, last_index: Count },
+      { description: 'the last items of a job array with `item_count`, which have not been sent' },
+    ),
+  ),
   max_running: nullable(Count),
   remaining_ms: nullable(
     Type.Integer({ description: 'estimated time to completion at the current rate' }),
@@ -200,6 +206,20 @@ const indexRange = Type.Object(
   closed,
 );
 const itemText = Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' });
+const Items = Type.Array(
+  Type.Object(
+    {
+      text: Type.Optional(itemText),
+      values: Type.Optional(Type.Array(itemText, { maxItems: taskLimits.itemValuesMax })),
+      inputs: Type.Optional(Type.Array(TreeEntry, { maxItems: taskLimits.filesPerTaskMax })),
+      input_directories: Type.Optional(
+        Type.Array(InputDirectory, { maxItems: taskLimits.filesPerTaskMax }),
+      ),
+    },
+    closed,
+  ),
+  { minItems: 1, maxItems: taskLimits.arrayElementsMax },
+);
 
 /** The audit actions are named `group.*`, because existing audit logs contain those names. */
 export const arrays = defineEndpoints('tasks', {
@@ -236,22 +256,13 @@ export const arrays = defineEndpoints('tasks', {
           ],
           { description: 'a range of indexes, or a list of ranges' },
         ),
-        items: Type.Array(
-          Type.Object(
-            {
-              text: Type.Optional(itemText),
-              values: Type.Optional(Type.Array(itemText, { maxItems: taskLimits.itemValuesMax })),
-              inputs: Type.Optional(
-                Type.Array(TreeEntry, { maxItems: taskLimits.filesPerTaskMax }),
-              ),
-              input_directories: Type.Optional(
-                Type.Array(InputDirectory, { maxItems: taskLimits.filesPerTaskMax }),
-              ),
-            },
-            closed,
-          ),
-          { minItems: 1, maxItems: taskLimits.arrayElementsMax },
-        ),
+        items: Items,
+        item_count: Type.Integer({
+          minimum: 1,
+          maximum: taskLimits.arrayElementsMax,
+          description:
+            'the number of all items, if `items` has only the first ones; send the others to `POST /arrays/{id}/items`',
+        }),
         item_indexes: Type.Array(index, {
           maxItems: taskLimits.arrayElementsMax,
           description: 'the index of each item, in ascending order; default: 1, 2, 3 …',
@@ -274,6 +285,44 @@ export const arrays = defineEndpoints('tasks', {
     output: refTo(JobArray),
     creates: true,
     audit: ({ spec }) => ({ action: 'array.submit', subject: spec.name ?? '' }),
+  }),
+  addItems: endpoint({
+    route: 'POST /arrays/:id/items',
+    summary: 'Send the next items of a job array that was submitted with `item_count`',
+    description:
+      'Upload their files first. The items can start at once. A repeated request has no further effect.',
+    role: 'owner',
+    input: {
+      id: Id,
+      offset: Type.Integer({ minimum: 0, description: 'the number of items before these' }),
+      items: Items,
+    },
+    output: Type.Object({
+      array: refTo(JobArray),
+      is_stored: Type.Boolean({
+        description: 'false if the job array has ended, or has other items at this offset',
+      }),
+    }),
+  }),
+  room: endpoint({
+    route: 'POST /arrays/room',
+    summary: 'Show the space for the files of a job array’s items, and free more if necessary',
+    description:
+      'To leave space for outputs, upload no more than half of the difference of `free_bytes` and `held_bytes`.',
+    role: 'submitter',
+    input: optional({
+      id: Id,
+      wanted_bytes: Type.Integer({
+        minimum: 0,
+        description:
+          'with `id`: if less may be uploaded, the controller soon deletes fetched outputs and the inputs of ended items',
+      }),
+    }),
+    output: Type.Object({
+      free_bytes: Type.Integer({ description: 'the space on the disk and in the owner’s quota' }),
+      held_bytes: Type.Integer({ description: 'the inputs that the job array’s items still need' }),
+      array: Type.Optional(refTo(JobArray)),
+    }),
   }),
   wait: endpoint({
     route: 'GET /arrays/:id/wait',

@@ -7,11 +7,12 @@ import { arrays as arrayEndpoints } from './api.ts';
 import type { EndNotifier } from './controller/arrays.ts';
 import { JobArrays } from './controller/arrays.ts';
 import { ArrayOperations, type ArrayOperationsDeps } from './controller/operations.ts';
+import type { InputStorage } from './controller/streams.ts';
 import type { OutputStorage } from './controller/throttle.ts';
 
 interface ArraysDeps {
   readonly notifications: EndNotifier;
-  later(): { readonly queue: Queue; readonly outputStorage: OutputStorage } & Pick<
+  later(): { readonly queue: Queue; readonly arrayStorage: OutputStorage & InputStorage } & Pick<
     ArrayOperationsDeps,
     'tasks' | 'access' | 'admission' | 'blobAccess' | 'files'
   >;
@@ -27,15 +28,24 @@ export function arraysModule(
   { notifications, later }: ArraysDeps,
 ) {
   const arrays = new JobArrays(store, () => later().queue.wake(), notifications, {
-    roomFor: (array) => later().outputStorage.roomFor(array),
-    setDiskWanted: (isWanted) => later().outputStorage.setDiskWanted(isWanted),
-    holdsOutputs: (id, endedAt) => later().outputStorage.holdsOutputs(id, endedAt),
-    scan: () => later().outputStorage.scan(),
+    roomFor: (array) => later().arrayStorage.roomFor(array),
+    setDiskWanted: (isWanted) => later().arrayStorage.setDiskWanted(isWanted),
+    holdsOutputs: (id, endedAt) => later().arrayStorage.holdsOutputs(id, endedAt),
+    scan: () => later().arrayStorage.scan(),
+    onSpent: (owner, hashes) => later().arrayStorage.onSpent(owner, hashes),
   });
   let created: ArrayOperations | undefined;
   /** Returns the endpoint handlers. Call this only after all modules have been constructed. */
   const operations = () => {
-    created ??= new ArrayOperations({ ...later(), arrays, store, clock, blobs, secretBox });
+    created ??= new ArrayOperations({
+      ...later(),
+      storage: later().arrayStorage,
+      arrays,
+      store,
+      clock,
+      blobs,
+      secretBox,
+    });
     return created;
   };
   const module: ControllerModule = {

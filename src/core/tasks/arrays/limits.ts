@@ -17,3 +17,9 @@ export const excerptBytesMax = 600;
 export const talliedNodesMax = 64;
 export const talliedErrorLengthMax = 300;
 export const talliedCausesMax = 4;
+/** The pages of streamed job arrays that stay in memory, as JSON. */
+export const cachedPagesBytesMax = 16 << 20;
+/** A page counts as at least this large, which bounds the number of pages. */
+export const pageBytesMin = 1024;
+/** A retry of a streamed job array can replace or restore the inputs of this many items. */
+export const listedItemsMax = 100_000;

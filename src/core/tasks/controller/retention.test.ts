@@ -16,6 +16,7 @@ import { finishedTask, insert } from '../../../platform/store/testing/records.ts
 import { FileBlobs } from '../../task-files/blob-store.ts';
 import { largestOwnerFirst, ownersAtHistoryLimit } from '../model/eviction.ts';
 import { type FileRetentionPolicy, Retention } from './retention.ts';
+import { UnreportedOutputs } from './unreported-outputs.ts';
 
 const directories: string[] = [];
 after(() => Promise.all(directories.map((directory) => rm(directory, { recursive: true }))));
@@ -257,8 +258,11 @@ async function overflowingStore(
   const blobs = await blobsOf(clock);
   const store = createMemoryStore();
   await store.open();
+  const running = new Set<string>();
+  const unreported = new UnreportedOutputs(clock.wallNow(), (id) => running.has(id));
   const retention = new Retention({
     ...alone,
+    unreported,
     checkpoints,
     store,
     blobs,
@@ -285,7 +289,7 @@ async function overflowingStore(
     await retention.run();
     return (await blobs.list()).map(({ sha256 }) => names.get(sha256));
   };
-  return { retention, blobs, store, run };
+  return { retention, blobs, store, run, running, unreported };
 }
 
 test('the size limit and a default prune spare the outputs that were never fetched', async () => {
@@ -350,6 +354,26 @@ test('a lookup does not keep a fetched output on a full disk', async () => {
   await run(1000);
   assert.deepEqual(await run(), ['oldest', 'unfetched']);
   assert.deepEqual(await run(hourMs), ['oldest', 'unfetched'], 'these are the only copies');
+});
+
+test('a new fetched output makes room for an upload, unless a running task has stored it too', async () => {
+  const { retention, blobs, run, running, unreported } = await overflowingStore({});
+  const [, , { sha256 } = assert.fail()] = await blobs.list();
+  await run(1000);
+  await blobs.stat(sha256);
+  running.add('other');
+  unreported.add('other', sha256);
+  const hasFetched = async (isRoomWanted: boolean) => {
+    if (isRoomWanted) retention.makeRoom('disk');
+    return (await run(10_000)).includes('fetched');
+  };
+  assert.equal(await hasFetched(true), true);
+  running.clear();
+  assert.equal(await hasFetched(false), true);
+  // The older input goes first.
+  await hasFetched(true);
+  assert.equal(await hasFetched(true), false);
+  assert.deepEqual(await run(), ['oldest', 'unfetched']);
 });
 
 test('a full disk takes a schedule’s unfetched outputs last, after an alert, and only as many as it needs', async () => {

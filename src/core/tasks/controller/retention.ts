@@ -31,6 +31,7 @@ import {
 import { mergeLimits, type RetentionLimits } from '../model/retention-limits.ts';
 import { FetchedOutputs } from './fetched-outputs.ts';
 import type { ScheduleHistory } from './schedule-history.ts';
+import type { UnreportedOutputs } from './unreported-outputs.ts';
 import type { Uploads } from './uploads.ts';
 
 /** Interval between pruning rounds. */
@@ -58,6 +59,8 @@ const releaseMs = 2000;
  * Maximum fraction of time spent scanning for unreferenced files, however often tasks are deleted.
  */
 const releaseShare = 1 / 10;
+/** Work may be waiting for an early round, so one slow round must not delay the next for minutes. */
+const hurriedPauseMsMax = 10_000;
 /** Tasks per query. The number is small because a single record can be 1 MB. */
 const pageSize = 100;
 
@@ -96,6 +99,7 @@ export interface RetentionDeps {
   readonly store: Store;
   readonly blobs: Blobs;
   readonly uploads: Pick<Uploads, 'isAwaited' | 'release' | 'releaseFetched' | 'setUnfetched'>;
+  readonly unreported?: Pick<UnreportedOutputs, 'since' | 'hashes'>;
   /** Called with the hashes of the files that a sweep has deleted. */
   onDeleted?(hashes: readonly string[]): Promise<void>;
   readonly checkpoints: Pick<Checkpoints, 'referencedFiles' | 'prune'>;
@@ -106,7 +110,9 @@ export interface RetentionDeps {
   readonly nodeId: string;
   controllerIds(): readonly string[];
   /** Hashes of the files needed by active tasks and by tasks that will be created later. */
-  neededFiles(): ReadonlySet<string>;
+  neededFiles(): { has(sha256: string): boolean };
+  /** The inputs that give way like fetched outputs when their task has ended. */
+  itemFilesOf?(task: TaskRecord): readonly string[];
   /** Updates the part of `neededFiles` that requires reading the store. */
   refreshNeededFiles?(): Promise<void>;
 }
@@ -148,6 +154,7 @@ export class Retention {
   /** Since when `#risks` has had an entry, in monotonic ms. */
   #warnedMs = Number.POSITIVE_INFINITY;
   #isDiskWanted = false;
+  #roomWanted: 'disk' | 'quota' | null = null;
   /** Whether the next round is early, and scans the files in any case. */
   #isHurried = false;
   #isRunning = false;
@@ -215,6 +222,16 @@ export class Retention {
     if (isWanted) this.#hurry();
   }
 
+  /**
+   * Starts an early round in which fetched outputs and `itemFilesOf` have no minimum retention.
+   * @param limit What an upload is waiting for. With a quota, only the size limit causes deletions.
+   */
+  makeRoom(limit: 'disk' | 'quota'): void {
+    if (limit === 'quota' && this.#deps.blobs.usage.bytes <= this.bytesMax) return;
+    if (this.#roomWanted !== 'disk') this.#roomWanted = limit;
+    this.#hurry();
+  }
+
   #hurry(): void {
     if (this.#isHurried || this.#isStopped) return;
     this.#isHurried = true;
@@ -224,7 +241,8 @@ export class Retention {
   }
 
   get #pauseMs(): number {
-    const earlyMs = Math.max(releaseMs, this.#runTookMs / releaseShare);
+    const tookMs = this.#runTookMs;
+    const earlyMs = Math.max(releaseMs, tookMs, Math.min(tookMs / releaseShare, hurriedPauseMsMax));
     return Math.min(this.#isHurried ? earlyMs : pruneIntervalMs, pruneIntervalMs);
   }
 
@@ -324,24 +342,27 @@ export class Retention {
   /**
    * Finds the files that stored tasks reference. A file that is both an input and an output counts as an
    * output.
-   * @param records See `FetchedOutputs.read`. Without them, `unfetched` and `fetchedAt` are empty.
+   * @param records See `FetchedOutputs.read`. Without them, `unfetched` and `spentAt` are empty.
    */
   async #scanTasks(records?: ReadonlyMap<string, readonly number[]>) {
     const referenced = new Map<string, 'input' | 'output'>();
     const unfetched = new Map<string, UnfetchedOutput>();
-    /** The end of the newest task with this output, among those whose owner has fetched it. */
-    const fetchedAt = new Map<string, number>();
+    /** The end of the newest task for which this file is a fetched output, or one of `itemFilesOf`. */
+    const spentAt = new Map<string, number>();
     const removed = new Set(records?.keys());
     const holders: { id: string; owner: string; work: string; hashes: readonly string[] }[] = [];
     /** The latest generation of each element that has been retried. */
     const generations = new Map<string, number>();
-    for await (const { id, owner, spec, outcome, group, endedAt } of this.#tasks()) {
+    for await (const task of this.#tasks()) {
+      const { id, owner, spec, outcome, group, endedAt } = task;
       const { outputs = [] } = outcome ?? {};
       removed.delete(id);
       for (const { sha256 } of blobsOf(spec))
         if (!referenced.has(sha256)) referenced.set(sha256, 'input');
       for (const { sha256 } of outputs) referenced.set(sha256, 'output');
       if (records === undefined) continue;
+      for (const sha256 of this.#deps.itemFilesOf?.(task) ?? [])
+        if (endedAt !== null) spentAt.set(sha256, Math.max(endedAt, spentAt.get(sha256) ?? 0));
       const work = group?.kind === 'array' ? group.id : id;
       const element = `${work}.${group?.index}`;
       if ((generations.get(element) ?? 0) > (group?.generation ?? 0)) continue;
@@ -352,7 +373,7 @@ export class Retention {
       const hashes: string[] = [];
       for (const [at, { sha256 }] of outputs.entries()) {
         if (!positions.has(at)) hashes.push(sha256);
-        else if (!fetchedAt.has(sha256)) fetchedAt.set(sha256, endedAt ?? 0);
+        else if (!spentAt.has(sha256)) spentAt.set(sha256, endedAt ?? 0);
       }
       for (const sha256 of hashes)
         if (!expires || !unfetched.has(sha256)) unfetched.set(sha256, { owner, work, expires });
@@ -360,9 +381,9 @@ export class Retention {
     }
     for (const sha256 of this.#deps.checkpoints.referencedFiles()) {
       referenced.set(sha256, 'output');
-      fetchedAt.delete(sha256);
+      spentAt.delete(sha256);
     }
-    return { referenced, unfetched, holders, fetchedAt, removed: [...removed] };
+    return { referenced, unfetched, holders, spentAt, removed: [...removed] };
   }
 
   /** Yields every stored task at least once, newest first. */
@@ -440,7 +461,7 @@ export class Retention {
   /** Runs one pruning round. It writes nothing if the limits are unchanged and nothing exceeds them. */
   async run(): Promise<void> {
     const { store, blobs, clock } = this.#deps;
-    const isHurried = this.#isHurried;
+    const isHurried = this.#isHurried || this.#roomWanted !== null;
     this.#isHurried = false;
     const finishedTasksMax = taskLimits.finishedTasksMax;
     const auditMax = taskLimits.auditEntriesMax;
@@ -470,18 +491,28 @@ export class Retention {
 
   async #evictFiles(ageMsMax: number): Promise<void> {
     const { clock, log, uploads } = this.#deps;
+    const roomWanted = this.#roomWanted;
+    this.#roomWanted = null;
     const isAgeKnown = await this.#isAgeKnown();
     const now = clock.wallNow();
-    const { files, unfetched, fetchedAt, removed } = await this.scan();
+    // Before the scan, which can miss the result of a task that ends meanwhile.
+    const unreported = this.#deps.unreported?.hashes() ?? new Set<string>();
+    const { since: trackedSince = Number.POSITIVE_INFINITY } = this.#deps.unreported ?? {};
+    const { files, unfetched, spentAt, removed } = await this.scan();
     const needed = this.#deps.neededFiles();
-    const isShort = this.#isDiskShort;
+    const isShort = this.#isDiskShort || roomWanted !== null;
     const settledBefore = now - taskLimits.fileRetentionMsMin;
-    // A fetched output that nothing has used since its task ended cannot be about to be referenced.
-    const isSpent = ({ sha256, usedAt }: BlobInfo) =>
-      isShort && usedAt <= (fetchedAt.get(sha256) ?? 0) && !uploads.isAwaited(sha256);
+    // A fetched output or an item's input may go unless it is about to be referenced. An output is stored
+    // after its task's `endedAt`, so a later use alone does not show that.
+    const isSpent = ({ sha256, usedAt }: BlobInfo) => {
+      const endedAt = spentAt.get(sha256);
+      if (!isShort || endedAt === undefined || uploads.isAwaited(sha256) || unreported.has(sha256))
+        return false;
+      return usedAt <= endedAt || (usedAt >= trackedSince && usedAt < now - releaseMs);
+    };
     // On a full disk, even a recent use does not protect it, because it counts in no quota.
     const isInTheWay = ({ sha256 }: BlobInfo) =>
-      this.#needsDiskSpace && fetchedAt.has(sha256) && !unfetched.has(sha256);
+      this.#needsDiskSpace && spentAt.has(sha256) && !unfetched.has(sha256);
     const free = files.filter(
       (file) =>
         !needed.has(file.sha256) &&
@@ -490,7 +521,11 @@ export class Retention {
     );
     const bytes = totalBytes(files);
     const replaceable = selectEvictions(free, (sha256) => !unfetched.has(sha256), {
-      excessBytes: Math.max(bytes - this.bytesMax, isShort ? bytes * lowDiskFraction : 0),
+      excessBytes: Math.max(
+        bytes - this.bytesMax,
+        this.#isDiskShort ? bytes * lowDiskFraction : 0,
+        roomWanted === 'disk' ? totalBytes(free.filter(isSpent)) : 0,
+      ),
       expiredBefore: isAgeKnown ? now - ageMsMax : Number.NEGATIVE_INFINITY,
     });
     const isLastResort =
@@ -511,7 +546,11 @@ export class Retention {
     if (swept.length > 0) log.info('deleted old task files', sizeOfFiles(swept));
     const lost = swept.filter(({ sha256 }) => unfetched.has(sha256));
     if (lost.length > 0) log.warn('deleted outputs that were never fetched', sizeOfFiles(lost));
-    if (swept.length > 0 && this.#isDiskWanted && !isLastResort) this.#hurry();
+    // A spent file that was used a moment ago can go in the next round.
+    const isRecent = ({ sha256, usedAt }: BlobInfo) =>
+      spentAt.has(sha256) && usedAt >= now - releaseMs && usedAt <= now;
+    const mayFreeMore = swept.length > 0 || files.some(isRecent);
+    if (mayFreeMore && this.#isDiskWanted && !isLastResort) this.#hurry();
     const kept = files.flatMap((file) => {
       const output = toDelete.has(file.sha256) ? undefined : unfetched.get(file.sha256);
       return output ? { ...file, ...output } : [];

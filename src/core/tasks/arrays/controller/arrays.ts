@@ -11,9 +11,11 @@ import { blobsOf } from '../../../../domain/tasks/storage-spec.ts';
 import type { Moment } from '../../../../domain/tasks/timing.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { isArrayId } from '../../../../lib/ids.ts';
+import { Notifier } from '../../../../lib/notifier.ts';
 import {
   type AuditedCommit,
   Collection,
+  commitWith,
   type Step,
 } from '../../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../../platform/store/ports.ts';
@@ -37,6 +39,9 @@ import {
   newProgress,
   positionOfIndex,
 } from '../model/array.ts';
+import type { ArrayItem } from '../model/template.ts';
+import { pageOf } from './item-pages.ts';
+import { ArrayStreams, type InputStorage } from './streams.ts';
 import { type OutputStorage, OutputThrottle } from './throttle.ts';
 
 type ArrayChanges = ReconcileResult & Required<Pick<ReconcileResult, 'gates'>>;
@@ -60,6 +65,9 @@ export interface EndNotifier {
  */
 export class JobArrays implements Reconciler {
   readonly throttle: OutputThrottle;
+  readonly streams: ArrayStreams;
+  /** Notified when a job array has ended, which needs no change of a task. */
+  readonly ends = new Notifier();
   readonly #store: Store;
   readonly #storage: OutputStorage | undefined;
   readonly #wake: () => void;
@@ -92,8 +100,15 @@ export class JobArrays implements Reconciler {
     store: Store,
     wake: () => void,
     notifications?: EndNotifier,
-    storage?: OutputStorage,
+    storage?: OutputStorage & Pick<InputStorage, 'onSpent'>,
   ) {
+    this.streams = new ArrayStreams({
+      store,
+      storage,
+      find: (id) => this.find(id),
+      turnOf: (array) => this.#turnOf(array),
+      onReady: (id) => this.#markDue({ id }),
+    });
     this.throttle = new OutputThrottle(storage);
     this.#store = store;
     this.#storage = storage;
@@ -109,6 +124,7 @@ export class JobArrays implements Reconciler {
       if (this.progressOf(array).endedAt === null) this.#due.add(array.id);
       else this.#ended.add(array.id);
     }
+    await this.streams.start();
   }
 
   get all(): readonly ArrayRecord[] {
@@ -153,7 +169,8 @@ export class JobArrays implements Reconciler {
   get backlog(): number {
     return this.unfinished().reduce((sum, array) => {
       const progress = this.progressOf(array);
-      return isEnding(array, progress) ? sum : sum + array.count - progress.next + progress.again;
+      const unstarted = this.streams.receivedCountOf(array) - progress.next + progress.again;
+      return isEnding(array, progress) ? sum : sum + unstarted;
     }, 0);
   }
 
@@ -170,7 +187,7 @@ export class JobArrays implements Reconciler {
     return (index) => (isCounted && !indexes.has(index) ? turn.resultOf(index) : 'unknown');
   }
 
-  /** Returns the hashes of the input files that unfinished arrays still need. */
+  /** Returns the hashes of the input files that unfinished arrays still need, except those of `streams`. */
   neededFiles(): readonly string[] {
     const live = this.all.filter((array) => this.progressOf(array).endedAt === null);
     return live.flatMap(({ spec, items }) => {
@@ -179,20 +196,48 @@ export class JobArrays implements Reconciler {
     });
   }
 
-  /** Assigns an id and stores the array. At the limit, evicts old ended arrays. */
-  async add(array: Omit<ArrayRecord, 'id'>, commit: AuditedCommit): Promise<ArrayRecord> {
+  /**
+   * Assigns an id and stores the array. At the limit, evicts old ended arrays.
+   * @param items The first page of a streamed array.
+   */
+  async add(
+    array: Omit<ArrayRecord, 'id'>,
+    commit: AuditedCommit,
+    items?: readonly ArrayItem[],
+  ): Promise<ArrayRecord> {
     // Only a new scan shows whether the arrays that have ended lately can be evicted.
     if (!this.#hasRoomFor(array)) await this.#storage?.scan();
     const number = (this.#numbers.get(lastNumberKey) ?? 0) + 1;
     const added = { ...array, id: `g${number}` };
+    const page = items && pageOf(added.id, 0, items);
     const steps = [
-      ...this.#evict(array),
+      ...this.#evict(array, page?.bytes),
+      ...(page ? this.streams.pages.stepsToAdd(page, items) : []),
       this.#numbers.put(lastNumberKey, number),
       this.#arrays.put(added.id, added),
     ];
     await commit.withAuditFields({ subject: added.id }).commit(this.#store, [], steps);
+    if (page) this.streams.hold(page, items);
+    this.streams.deleteOrphans();
     this.#markDue(added);
     return added;
+  }
+
+  /** Stores the next page of a streamed array. Calls for one array must not overlap. */
+  async addItems(array: ArrayRecord, items: readonly ArrayItem[]): Promise<void> {
+    const page = pageOf(array.id, this.streams.receivedCountOf(array), items);
+    const evictions = this.#deletionsOf(this.#evictPages(array.owner, page.bytes));
+    const steps = this.streams.pages.stepsToAdd(page, items);
+    // Tasks are created only from a page that is durable.
+    await commitWith().commit(
+      this.#store,
+      steps.map(({ write }) => write),
+      evictions,
+    );
+    for (const step of steps) step.apply();
+    this.streams.hold(page, items);
+    if (evictions.length > 0) this.streams.deleteOrphans();
+    this.#markDue(array);
   }
 
   async save(array: ArrayRecord, commit: AuditedCommit): Promise<void> {
@@ -215,7 +260,7 @@ export class JobArrays implements Reconciler {
     );
   }
 
-  #markDue({ id }: ArrayRecord): void {
+  #markDue({ id }: Pick<ArrayRecord, 'id'>): void {
     this.#due.add(id);
     this.#wake();
   }
@@ -239,7 +284,27 @@ export class JobArrays implements Reconciler {
     return this.#storage.holdsOutputs(array.id, endedAt) ?? mayHaveOutputs;
   }
 
-  #evict({ listBytes, owner }: Omit<ArrayRecord, 'id'>): readonly Step[] {
+  /** Returns the oldest ended arrays whose pages must go before `addedBytes` more fit. */
+  #evictPages(owner: string, addedBytes: number): readonly ArrayRecord[] {
+    const bytesOf = (arrays: readonly ArrayRecord[]) =>
+      arrays.reduce((sum, { id }) => sum + this.streams.pages.bytesOf(id), addedBytes);
+    const bytesMax = taskLimits.streamedListsBytesMax;
+    const streamed = this.all.filter(({ isStreamed }) => isStreamed);
+    const needed = streamed.filter((array) => this.#isNeeded(array));
+    const ownBytes = bytesOf(needed.filter((array) => array.owner === owner));
+    if (ownBytes > bytesMax / 2 || bytesOf(needed) > bytesMax)
+      throw tooManyArrays(
+        `the item lists of the job arrays that are unfinished or have unfetched outputs total ${bytesOf(needed)} bytes`,
+      );
+    let excessBytes = bytesOf(streamed) - bytesMax;
+    return streamed.filter((array) => {
+      if (excessBytes <= 0 || needed.includes(array)) return false;
+      excessBytes -= this.streams.pages.bytesOf(array.id);
+      return true;
+    });
+  }
+
+  #evict({ listBytes, owner }: Omit<ArrayRecord, 'id'>, pageBytes?: number): readonly Step[] {
     const arraysMax = taskLimits.arraysMax;
     const bytesMax = taskLimits.arrayListsBytesMax;
     const unfinished = new Set(this.all.filter((array) => this.#isNeeded(array)));
@@ -265,6 +330,12 @@ export class JobArrays implements Reconciler {
     }
     if (own >= arraysMax / 2)
       throw tooManyArrays(`${own} of your job arrays are unfinished or have unfetched outputs`);
+    if (pageBytes !== undefined) evicted.push(...this.#evictPages(owner, pageBytes));
+    return this.#deletionsOf(evicted);
+  }
+
+  #deletionsOf(evicted: readonly ArrayRecord[]): readonly Step[] {
+    if (evicted.length === 0) return [];
     const ids = new Set(evicted.map(({ id }) => id));
     const marks = this.#marks.all().filter(([id]) => ids.has(id.split('/')[0]));
     return [
@@ -283,10 +354,12 @@ export class JobArrays implements Reconciler {
       const array = this.find(id);
       if (array === undefined) return [];
       const progress = this.progressOf(array);
+      if (progress.endedAt !== null) this.streams.release(array, tasks);
       const { name = id } = array.spec;
       return progress.endedAt === null ? [] : [{ id, state: endStateOf(array, progress), name }];
     });
     this.#ended.clear();
+    if (ended.length > 0) this.ends.notify();
     const result: ArrayChanges = { start: [], stop: [], steps: [], gates: [], ended };
     const throttled = this.throttle.takeDue(at.nowMs);
     const dueIds = new Set([...this.#due, ...changedGroups.array, ...throttled]);
@@ -334,11 +407,14 @@ export class JobArrays implements Reconciler {
       }
     }
     const placed = active.filter(({ isPlaced }) => isPlaced).length;
+    if (this.throttle.reasonOf(id) !== null) this.streams.release(array, tasks, true);
     const storable = this.throttle.apply(array, turn.progress, active, out.gates);
     // An array without tasks always gets one, even if the queue is full. Otherwise no task change
     // would ever trigger its next reconciliation.
     const grant = (wanted: number) => {
-      const requested = Math.min(wanted, storable);
+      const { next, again } = turn.progress;
+      const received = this.streams.receivedCountOf(array) - next + again;
+      const requested = Math.min(wanted, storable, received);
       const granted = slotBudget.take(owner, array.spec, requested);
       return Math.max(active.length === 0 ? Math.min(1, requested) : 0, granted);
     };
@@ -363,7 +439,11 @@ export class JobArrays implements Reconciler {
 
   #turnOf(array: ArrayRecord): ArrayTurn {
     const marksOf = (block: number) => this.#marks.get(`${array.id}/${block}`);
-    return new ArrayTurn(array, this.progressOf(array), marksOf);
+    const itemAt = (position: number) =>
+      array.isStreamed
+        ? this.streams.pages.cachedItem(array.id, position)
+        : array.items?.[position];
+    return new ArrayTurn(array, this.progressOf(array), marksOf, itemAt);
   }
 
   #stepsOf(array: ArrayRecord, { progress, marks }: ArrayTurn): readonly Step[] {

@@ -22,20 +22,23 @@ import {
   type ArrayRecord,
   indexOf,
   isSkipped,
+  positionOfIndex,
   valuesOf,
 } from '../model/array.ts';
 import { type Failure, groupFailures } from '../model/failures.ts';
+import type { ArrayStreams } from './streams.ts';
 
 interface InspectionDeps {
   readonly store: Pick<Store, 'elements' | 'tasks' | 'attempts'>;
   readonly tasks: Pick<TaskOperations, 'view' | 'nameOfNode'>;
   readonly queue: { readonly dispatcher: DispatcherView };
   readonly clock: Clock;
+  readonly arrays: { readonly streams: Pick<ArrayStreams, 'itemsAt'> };
 }
 
 /** Returns the elements at consecutive positions, each with its latest task. */
 export async function listElements(
-  { store, tasks, queue }: InspectionDeps,
+  { store, tasks, queue, arrays }: InspectionDeps,
   array: ArrayRecord,
   progress: ArrayProgress,
   { offset, limit }: { readonly offset: number; readonly limit: number },
@@ -49,12 +52,14 @@ export async function listElements(
     limit,
   });
   const latest = new Map([...stored, ...active].map((task) => [indexOfTask(task), task]));
+  const positions = Array.from({ length }, (_, at) => offset + at);
+  const items = await arrays.streams.itemsAt(array, positions);
   return Array.from({ length }, (_, at) => {
     const index = indexOf(array, offset + at);
     const task = latest.get(index);
     return {
       index,
-      values: valuesOf(array, index),
+      values: valuesOf(items.get(offset + at)),
       ...(task && { task: tasks.view(task) }),
       is_pruned: !task && offset + at < progress.next && !isSkipped(array, index),
       stdout: excerptOf(task?.outcome?.stdout),
@@ -76,7 +81,7 @@ export async function readActivity(
 }
 
 async function readTimeline(
-  { store, tasks, queue, clock }: InspectionDeps,
+  { store, tasks, queue, clock, arrays }: InspectionDeps,
   array: ArrayRecord,
   { ended }: ArrayProgress,
 ): Promise<Omit<JobArrayActivityView, 'failures'>> {
@@ -91,6 +96,7 @@ async function readTimeline(
   ];
   const retried = shown.filter((task) => task.attempt > 1 || isWaitingAgain(task));
   const withHistory = new Set(retried.slice(-timelineHistoriesMax));
+  const valuesAt = await readValues(arrays, array, shown.map(indexOfTask));
   const all = await Promise.all(
     shown.map(async (task) => {
       const history = withHistory.has(task) ? await store.attempts(task.id) : [];
@@ -98,7 +104,7 @@ async function readTimeline(
         isWaitingAgain(task) || history.some(({ attempt }) => attempt === task.attempt);
       const attempts: readonly Attempt[] = hasLast ? history : [...history, task];
       const index = indexOfTask(task);
-      const item = valuesOf(array, index).join(' ').slice(0, timelineItemLengthMax);
+      const item = valuesAt(index).join(' ').slice(0, timelineItemLengthMax);
       return attempts.flatMap(({ nodeId, state, startedAt, endedAt }) => {
         if (nodeId === null || startedAt === null) return [];
         const node = tasks.nameOfNode(nodeId);
@@ -158,31 +164,44 @@ function isWaitingAgain({ state, attempt }: TaskProgress): boolean {
 }
 
 async function readFailures(
-  { store }: InspectionDeps,
+  { store, arrays }: InspectionDeps,
   array: ArrayRecord,
   { failed, since }: ArrayProgress,
 ): Promise<JobArrayActivityView['failures']> {
   if (failed === 0) return [];
   const filter = { group: array.id, states: ['failed', 'timeout'] } as const;
-  const failures: Failure[] = [];
+  const failures: Omit<Failure, 'values'>[] = [];
   for await (const task of scanTasks(store, filter, { limit: groupedFailuresMax })) {
     // A retry repeats every element that has failed before it.
     if ((task.rank ?? 0) <= since.ended) continue;
     failures.push({
       index: indexOfTask(task),
       taskId: task.id,
-      values: valuesOf(array, indexOfTask(task)),
       exitCode: task.outcome?.exit_code ?? null,
       reason: task.reason ?? (task.outcome ? describeExit(withoutTails(task.outcome)) : task.state),
       stderr: excerptOf(task.outcome?.stderr),
     });
   }
-  return groupFailures(failures);
+  const indexes = failures.map(({ index }) => index);
+  const valuesAt = await readValues(arrays, array, indexes);
+  return groupFailures(
+    failures.map((failure) => ({ ...failure, values: valuesAt(failure.index) })),
+  );
+}
+
+/** Resolves with a function that returns the values of the elements with these indexes. */
+async function readValues(
+  { streams }: InspectionDeps['arrays'],
+  array: ArrayRecord,
+  indexes: readonly number[],
+): Promise<(index: number) => readonly string[]> {
+  const positions = indexes.map((index) => positionOfIndex(array, index)).sort((a, b) => a - b);
+  const items = await streams.itemsAt(array, positions);
+  return (index) => valuesOf(items.get(positionOfIndex(array, index)));
 }
 
 const indexOfTask = ({ group }: TaskProgress) => group?.index ?? 0;
 
-/** Returns the values of an element's item, or none if it has no item. */
 function excerptOf(tail: OutputTail | undefined): string {
   const bytes = Buffer.from(tail?.tail_base64 ?? '', 'base64');
   const text = bytes.subarray(-excerptBytesMax).toString();

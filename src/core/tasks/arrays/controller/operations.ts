@@ -44,11 +44,10 @@ import {
   withRetryChanges,
 } from '../../model/retry-changes.ts';
 import { type arrays as endpoints, type JobArrayResultView, type JobArrayView } from '../api.ts';
-import { resultsMax } from '../limits.ts';
+import { listedItemsMax, resultsMax } from '../limits.ts';
 import {
   type ArrayProgress,
   type ArrayRecord,
-  type ArrayTemplate,
   elapsedMsOf,
   elementSpec,
   filesBy,
@@ -56,20 +55,22 @@ import {
   isEnding,
   newestNamed,
   positionOfIndex,
+  valuesOf,
 } from '../model/array.ts';
+import { awaitedItemsText } from '../model/awaited-items.ts';
 import { indexesOf } from '../model/index-ranges.ts';
 import { nodeTotalsOf } from '../model/node-totals.ts';
 import { hasPlaceholder } from '../model/placeholders.ts';
-import { filledLengthMax, itemLength, pathTemplatesOf } from '../model/template.ts';
+import type { ArrayItem } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
 import { endStateOf, type JobArrays } from './arrays.ts';
+import { checkItems, ElementChecks } from './element-checks.ts';
 import { listElements, readActivity } from './inspection.ts';
+import { ItemUploads } from './item-uploads.ts';
 import { findLostOutputs, retryOf } from './lost-outputs.ts';
 import { smallFileReader } from './small-files.ts';
 import { StartBarrier } from './start-barrier.ts';
-
-/** Number of elements to validate before yielding to the event loop. */
-const validationBatchSize = 500;
+import type { InputStorage } from './streams.ts';
 
 /** The fields of a job array that every viewer may see. */
 const summaryFields = [
@@ -97,6 +98,7 @@ export interface ArrayOperationsDeps {
   readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
   readonly secretBox: Pick<SecretBox, 'deriveEcKey'>;
   readonly arrays: JobArrays;
+  readonly storage: InputStorage;
   readonly tasks: TaskOperations;
   readonly store: Store;
   readonly clock: Clock;
@@ -123,10 +125,14 @@ type Submission = Input<(typeof endpoints)['submit']>;
 export class ArrayOperations {
   readonly #deps: ArrayOperationsDeps;
   readonly barrier: StartBarrier;
+  readonly #checks: ElementChecks;
+  readonly #uploads: ItemUploads;
   readonly #archiveQuota = new CallerQuota(taskLimits.archiveReadersMax);
 
   constructor(deps: ArrayOperationsDeps) {
     this.#deps = deps;
+    this.#checks = new ElementChecks(deps);
+    this.#uploads = new ItemUploads({ ...deps, checks: this.#checks });
     this.barrier = new StartBarrier(deps.queue.dispatcher, deps.secretBox);
   }
 
@@ -160,7 +166,23 @@ export class ArrayOperations {
       const { request } = caller;
       const array = { ...(await this.#newRecord(caller, submission)), ...(request && { request }) };
       const warnings = this.#warnings(caller, array, submission.each_node);
-      return { ...this.#view(await arrays.add(array, commit)), ...warnings };
+      const page = array.isStreamed ? itemsOf(submission.items ?? []) : undefined;
+      const added = await arrays.add(array, commit, page);
+      if (page) this.#uploads.onStored(added, page);
+      return { ...this.#view(added), ...warnings };
+    },
+    addItems: async ({ id, offset, items }, { caller }) => {
+      const array = this.#findForUpdate(caller, id);
+      const isStored = await this.#uploads.add(caller, array, offset, itemsOf(items));
+      return { array: this.#view(this.#find(id)), is_stored: isStored };
+    },
+    room: ({ id, wanted_bytes: wantedBytes = 0 }, { caller }) => {
+      if (id === undefined) {
+        const work = { ...ownedBy(caller.principal), createdAt: this.#deps.clock.wallNow() };
+        return this.#uploads.roomBefore(work);
+      }
+      const array = this.#findForUpdate(caller, id);
+      return { ...this.#uploads.roomOf(array, wantedBytes), array: this.#view(array) };
     },
     wait: async ({ id, timeout_ms: timeoutMs }, { caller, abortSignal }) => {
       const array = this.#find(id);
@@ -215,7 +237,9 @@ export class ArrayOperations {
         ...this.#failedPositions(array),
         ...repeated.map((index) => positionOfIndex(array, index)),
       ];
-      return { inputs: replaceableInputs(inputsOf(array, positions)) };
+      const listed = array.isStreamed ? positions.slice(0, listedItemsMax) : positions;
+      const items = await this.#deps.arrays.streams.itemsAt(array, listed);
+      return { inputs: replaceableInputs(inputsOf(array, items.values())) };
     },
     cancel: async ({ id }, { caller, commit }) => {
       const array = this.#findForUpdate(caller, id);
@@ -254,16 +278,19 @@ export class ArrayOperations {
       if (changes.resources) checkFields(spec, request);
       this.#deps.admission.check(['restart'], spec, request);
       this.#deps.queue.checkPolicies(spec, array.owner);
+      if (updated?.paged) await this.#deps.arrays.streams.replace(array, updated.paged);
+      const { repeats } = this.#find(array.id);
       const retried = {
         ...array,
         ...updated?.list,
         spec,
         cancelReason: null,
         skipped: [],
-        repeats: array.repeats + 1,
-        ...(lost.length > 0 && { lost: { repeats: array.repeats + 1, indexes: lost } }),
+        repeats: repeats + 1,
+        ...(lost.length > 0 && { lost: { repeats: repeats + 1, indexes: lost } }),
       };
       await this.#deps.arrays.save(retried, commit);
+      await this.#deps.arrays.streams.holdUnfinished(retried);
       await this.#deps.tasks.continuePipeline(caller, array, array.id);
       return this.#view(this.#find(id));
     },
@@ -271,29 +298,34 @@ export class ArrayOperations {
 
   /** The positions of the items that have failed or were cancelled. */
   #failedPositions(array: ArrayRecord): readonly number[] {
-    const resultOf = this.#deps.arrays.resultsOf(array.id, this.#deps.queue.dispatcher);
-    return [...(array.items?.keys() ?? [])].filter(
-      (at) => resultOf(indexOf(array, at)) === 'failed',
-    );
+    const { arrays, queue } = this.#deps;
+    const resultOf = arrays.resultsOf(array.id, queue.dispatcher);
+    const count = (array.items ?? array.isStreamed) ? arrays.streams.receivedCountOf(array) : 0;
+    const countMax = array.isStreamed ? listedItemsMax : count;
+    const positions: number[] = [];
+    for (let at = 0; at < count && positions.length < countMax; at++)
+      if (resultOf(indexOf(array, at)) === 'failed') positions.push(at);
+    return positions;
   }
 
-  /** Validates the new input files of a retry. Resolves with the changed fields, or null without files. */
+  /** Validates the new input files of a retry. Resolves with what changes, or null without files. */
   async #withInputs(caller: AuthenticatedCaller, array: ArrayRecord, files: readonly TreeEntry[]) {
     if (files.length === 0) return null;
     if (!this.#deps.access.owns(caller, array)) throw inputsOfAnotherUser(array.owner);
-    const positions = this.#failedPositions(array);
-    const replace = inputReplacer(inputsOf(array, positions), files);
-    const failed = new Set(positions);
+    const failed = await this.#deps.arrays.streams.itemsAt(array, this.#failedPositions(array));
+    const replace = inputReplacer(inputsOf(array, failed.values()), files);
     const spec = replace<TaskSpec>(array.spec);
-    const items = array.items?.map((item, at) => (failed.has(at) ? replace(item) : item)) ?? null;
-    const sizes = new Map<string, number>();
-    await this.#checkElement(caller, { ...array, spec, items }, positions[0] ?? 0, sizes);
-    await this.#checkFiles(caller, { ...array, spec, items }, positions, sizes);
+    const replaced = new Map(failed.entries().map(([at, item]) => [at, replace(item)]));
+    await this.#checks.checkRetry(caller, { ...array, spec }, replaced);
+    const common = spec.inputs && { inputs: spec.inputs };
+    if (array.isStreamed) {
+      // The pages are stored before the retry, which could not lower the rights of the job array in time.
+      this.#uploads.requireSubmitter(caller, array);
+      return { common, paged: replaced };
+    }
+    const items = array.items?.map((item, at) => replaced.get(at) ?? item) ?? null;
     const addedBytes = JSON.stringify(items).length - JSON.stringify(array.items).length;
-    return {
-      common: spec.inputs && { inputs: spec.inputs },
-      list: { items, listBytes: array.listBytes + addedBytes },
-    };
+    return { common, list: { items, listBytes: array.listBytes + addedBytes } };
   }
 
   /** Opens the results of an array as a ZIP archive. The size is not known in advance. */
@@ -325,7 +357,8 @@ export class ArrayOperations {
     const own = admission.withDefaults(requested, { caller });
     const [spec = own] = await tasks.resolveDependencies(caller, [own]);
     rejectUnsupportedSpec(spec);
-    checkItems(submission);
+    checkNumbering(submission);
+    checkItems(submission.items, submission.spec.command, submission.shell);
     const elements = this.#elementsOf(submission, spec, caller);
     const array = {
       ...ownedBy(caller.principal),
@@ -339,7 +372,7 @@ export class ArrayOperations {
       repeats: 0,
       key: submission.idempotency_key ?? null,
     };
-    await this.#check(caller, array);
+    await this.#checks.check(caller, array, array.items ?? itemsOf(submission.items ?? []));
     // The elements were validated instead of the template. With `each_node`, they already have their nodes.
     const skipped = submission.each_node
       ? (['validation', 'quota'] as const)
@@ -354,7 +387,10 @@ export class ArrayOperations {
     submission: Submission,
     spec: TaskSpec,
     caller: AuthenticatedCaller,
-  ): Pick<ArrayRecord, 'count' | 'first' | 'step' | 'indexes' | 'items' | 'listBytes'> {
+  ): Pick<
+    ArrayRecord,
+    'count' | 'first' | 'step' | 'indexes' | 'items' | 'isStreamed' | 'listBytes'
+  > {
     const { array, items, item_indexes: indexes, each_node: isEach } = submission;
     const { max_running: maxRunning, fail_fast: failFast } = submission;
     if (spec.nodes !== undefined) {
@@ -374,11 +410,20 @@ export class ArrayOperations {
     }
     if (array !== undefined) return { ...indexesOf([array].flat()), items: null };
     if (items !== undefined) {
-      // Safe for the same reason as the cast in `#newRecord`.
-      const own = structuredClone(items) as NonNullable<ArrayRecord['items']>;
+      const { item_count: count = items.length } = submission;
+      const isStreamed = count > items.length;
+      const own = isStreamed ? null : itemsOf(items);
       const listBytes = JSON.stringify([own, indexes]).length;
       const numbering = indexes && { first: indexes[0] ?? 1, indexes: [...indexes] };
-      return { count: own.length, first: 1, step: 1, items: own, listBytes, ...numbering };
+      return {
+        count,
+        first: 1,
+        step: 1,
+        items: own,
+        listBytes,
+        ...numbering,
+        ...(isStreamed && { isStreamed }),
+      };
     }
     const nodes = this.#deps.queue.dispatcher
       .nodesFor(spec, caller.principal.actor)
@@ -392,85 +437,6 @@ export class ArrayOperations {
     return { count: nodes.length, first: 1, step: 1, items: nodes, listBytes: 0 };
   }
 
-  /**
-   * Validates the element specs, which can be invalid after substitution even if the template is
-   * valid.
-   */
-  async #check(caller: AuthenticatedCaller, array: ArrayTemplate): Promise<void> {
-    const { spec, items } = array;
-    const hasPerElementFiles =
-      pathTemplatesOf(spec).some(hasPlaceholder) ||
-      items?.some((item) => item.inputs ?? item.input_directories);
-    const lengths = items?.map(itemLength) ?? [0];
-    const widths = items?.map(({ values }) => Math.max(1, values?.length ?? 1)) ?? [1];
-    const longest = lengths.indexOf(maxOf(lengths));
-    const width = maxOf(widths);
-    // Check the size before substituting: many placeholders times a long item could exhaust memory.
-    const filled = filledLengthMax(spec, lengths[longest] ?? 0, width);
-    if (filled > taskLimits.specBytesMax) {
-      throw invalid(
-        'the tasks are too large',
-        `after substitution, the command and outputs exceed ${taskLimits.specBytesMax} bytes`,
-      );
-    }
-    const sizes = new Map<string, number>();
-    await this.#checkElement(caller, array, longest, sizes);
-    if (!hasPerElementFiles) return;
-    const { inputs = [], outputs = [], task_inputs = [] } = spec;
-    const filesPerElement = inputs.length + (outputs.length + task_inputs.length) * width;
-    if (lengths.length * filesPerElement > taskLimits.arrayFilesMax) {
-      throw invalid(
-        'the job array has too many files in total',
-        `${lengths.length} elements with up to ${filesPerElement} files each; the limit is ${taskLimits.arrayFilesMax}`,
-      );
-    }
-    await this.#checkFiles(caller, array, [...lengths.keys()], sizes);
-  }
-
-  /** Validates only the files of these elements. Yields regularly to keep the event loop responsive. */
-  async #checkFiles(
-    caller: AuthenticatedCaller,
-    array: ArrayTemplate,
-    positions: readonly number[],
-    sizes: Map<string, number>,
-  ): Promise<void> {
-    const { inputs = [], outputs = [], task_inputs = [] } = array.spec;
-    const files = {
-      ...array,
-      isShell: false,
-      spec: { command: ['true'], inputs, outputs, task_inputs },
-    };
-    for (const [at, position] of positions.entries()) {
-      if (at % validationBatchSize === 0) await new Promise(setImmediate);
-      await this.#checkElement(caller, files, position, sizes);
-    }
-  }
-
-  async #checkElement(
-    caller: AuthenticatedCaller,
-    array: ArrayTemplate,
-    position: number,
-    sizes: Map<string, number>,
-  ): Promise<void> {
-    const own = elementSpec(array, position);
-    const where = array.items === null ? '' : `items/${position}/`;
-    const escapingPath = own.outputs?.find((path) => /^\/|(^|\/)\.\.(\/|$)/.test(path));
-    if (escapingPath !== undefined) {
-      throw invalid(
-        'an output file must be inside the working directory',
-        `${where}${JSON.stringify(escapingPath.slice(0, 80))} is outside the working directory`,
-      );
-    }
-    const fileSizes = await this.#deps.blobAccess.sizesOf(caller, [own], { sizes });
-    this.#deps.admission.check(['validation'], own, {
-      caller,
-      fileSizes,
-      where,
-      isElement: true,
-      hasResolvedDependencies: true,
-    });
-  }
-
   async #results(
     array: ArrayRecord,
     by: 'rank' | 'index',
@@ -478,9 +444,15 @@ export class ArrayOperations {
     hasFinished: boolean,
     hasFiles: boolean,
   ): Promise<readonly JobArrayResultView[]> {
-    const { store, tasks, blobs } = this.#deps;
+    const { store, tasks, blobs, arrays } = this.#deps;
     const readFiles = hasFiles ? smallFileReader(blobs) : async () => ({});
     const found = await store.elements(array.id, { by, after, limit: resultsMax });
+    const items = await arrays.streams.itemsAt(
+      array,
+      found.flatMap(({ state, group }) =>
+        hasFiles || state !== 'completed' ? positionOfIndex(array, group?.index ?? 0) : [],
+      ),
+    );
     const results: Promise<JobArrayResultView>[] = [];
     const indexAfter = (index: number) => indexOf(array, positionOfIndex(array, index + 1));
     let expected = indexAfter(after);
@@ -492,11 +464,8 @@ export class ArrayOperations {
       if (rank === null) continue;
       expected = indexAfter(index);
       const { stdout = noOutput, stderr = noOutput } = outcome ?? {};
-      const item =
-        hasFiles || task.state !== 'completed'
-          ? array.items?.[positionOfIndex(array, index)]
-          : undefined;
-      const values = item?.text === undefined ? item?.values : [item.text];
+      const item = items.get(positionOfIndex(array, index));
+      const values = (item?.text ?? item?.values) === undefined ? undefined : valuesOf(item);
       const result = { rank, task: tasks.view(task), stdout, stderr, ...(values && { values }) };
       const withFiles = async () =>
         by === 'rank' && (await this.#isReplaced(array, task))
@@ -531,6 +500,7 @@ export class ArrayOperations {
     const over = new AbortController();
     let next = Promise.withResolvers<void>();
     const stopWatching = queue.watch(id, () => next.resolve());
+    const stopWatchingEnds = this.#deps.arrays.ends.subscribe(() => next.resolve());
     const stopWaiting = () => {
       over.abort();
       next.resolve();
@@ -544,6 +514,7 @@ export class ArrayOperations {
       }
     } finally {
       stopWatching();
+      stopWatchingEnds();
       stopTimer();
     }
   }
@@ -584,10 +555,21 @@ export class ArrayOperations {
       (task) => task.isPlaced && !dispatcher.waitsInBundle(task.record),
     ).length;
     const awaited = array.spec.nodes === undefined ? [] : this.barrier.awaitedNodes(active);
+    const received = this.#deps.arrays.streams.receivedCountOf(array);
+    const awaitedItems = received < array.count && {
+      count: array.count - received,
+      first_index: indexOf(array, received),
+      last_index: indexOf(array, array.count - 1),
+    };
+    const isStarved =
+      awaitedItems && done + failed + cancelled === received && !isEnding(array, progress);
     return {
       id: array.id,
       name: array.spec.name ?? null,
-      ...this.#stateOf(array, progress, running),
+      ...(isStarved
+        ? { state: 'queued', reason: awaitedItemsText(array.id, awaitedItems) }
+        : this.#stateOf(array, progress, running)),
+      ...(awaitedItems && { awaited_items: awaitedItems }),
       ...(isPaused && { is_paused: true }),
       ...(awaited.length > 0 && {
         reason: `the inputs, image or setup command are not ready on ${awaited.join(', ')}`,
@@ -605,7 +587,7 @@ export class ArrayOperations {
         nodes: nodeTotalsOf(progress.nodes, (id) => this.#deps.tasks.nameOfNode(id)),
       }),
       max_running: array.maxRunning,
-      remaining_ms: isPaused ? null : this.#remainingMs(array, progress),
+      remaining_ms: isPaused || isStarved ? null : this.#remainingMs(array, progress),
       elapsed_ms: elapsedMsOf(array, progress, this.#deps.clock.wallNow()),
       outputs_keyed_by: filesBy(array),
       common_outputs: array.spec.outputs?.filter((path) => !hasPlaceholder(path)) ?? [],
@@ -666,36 +648,22 @@ function preparationOf(active: readonly { readonly record: TaskRecord }[]): stri
   return preparing?.record.reason ?? null;
 }
 
-/** The common inputs, and those of the items at these positions. */
-function inputsOf(
-  { spec, items }: ArrayRecord,
-  positions: readonly number[],
-): readonly TreeEntry[] {
-  return [...(spec.inputs ?? []), ...positions.flatMap((at) => items?.[at]?.inputs ?? [])];
+/** The common inputs, and those of the items. */
+function inputsOf({ spec }: ArrayRecord, items: Iterable<ArrayItem>): readonly TreeEntry[] {
+  return [...(spec.inputs ?? []), ...[...items].flatMap(({ inputs = [] }) => inputs)];
 }
 
-function maxOf(numbers: readonly number[]): number {
-  return numbers.reduce((most, each) => Math.max(most, each), 0);
-}
-
-function checkItems({ items, item_indexes: indexes, shell, spec: { command } }: Submission): void {
+function checkNumbering(submission: Submission): void {
+  const { items, item_indexes: indexes, item_count: count = items?.length } = submission;
+  if ((count ?? 0) < (items?.length ?? 0) || (count !== undefined && items === undefined))
+    throw invalid('invalid item_count', 'give the first items, and the number of all items');
   const isAscending = indexes?.every((index, at) => index > (indexes[at - 1] ?? -1));
-  if (indexes && (indexes.length !== items?.length || !isAscending))
+  if (indexes && (indexes.length !== count || !isAscending))
     throw invalid('invalid item_indexes', 'give one index for each item, in ascending order');
-  const wrong = (items ?? []).findIndex(
-    ({ text, values }) => (text === undefined) === (values === undefined),
-  );
-  if (wrong >= 0) {
-    throw invalid('an item must have either text or values', `items/${wrong} has both or neither`);
-  }
-  if (!shell) return;
-  if (command.length !== 3 || command[1] !== '-c' || !items?.every(({ values }) => values)) {
-    throw invalid(
-      'shell requires a shell command and items with values',
-      'use a command such as ["sh", "-c", "echo {1}"] and items such as {"values": ["a"]}',
-    );
-  }
 }
+
+/** The schema describes `ArrayItem`, and only the wire type is read-only. Nothing changes an item. */
+const itemsOf = (items: NonNullable<Submission['items']>) => items as readonly ArrayItem[];
 
 function rejectUnsupportedSpec({ stdin, lifetime }: TaskSpec): void {
   if (stdin === 'stream') {

@@ -36,8 +36,10 @@ export interface ArrayRecord extends Owned {
   readonly step: number;
   /** All indexes in ascending order, if they come from several ranges. `step` does not apply then. */
   readonly indexes?: readonly number[];
-  /** Per-element data, or null if the elements differ only by index. */
+  /** Per-element data, or null if the elements differ only by index or the array is streamed. */
   readonly items: readonly ArrayItem[] | null;
+  /** The items arrive in pages after the submission, and are stored separately. */
+  readonly isStreamed?: boolean;
   /** The command is `[SHELL, '-c', SCRIPT]`, and the values of the items are passed to the script as data. */
   readonly isShell?: boolean;
   /** Size of `items` or `indexes` as JSON. It includes `skipped`. */
@@ -182,9 +184,13 @@ export interface ArrayTemplate extends Omit<ArrayRecord, 'id' | 'spec'> {
   readonly spec: TaskSpec;
 }
 
-/** Returns the task spec of the element at a position. */
-export function elementSpec(array: ArrayTemplate, position: number): TaskSpec {
-  return specOf(array.spec, array.items?.[position], indexOf(array, position), array.isShell);
+/** Returns the task spec of the element at a position. A streamed array requires `item`. */
+export function elementSpec(
+  array: ArrayTemplate,
+  position: number,
+  item = array.items?.[position],
+): TaskSpec {
+  return specOf(array.spec, item, indexOf(array, position), array.isShell);
 }
 
 const skippedSets = new WeakMap<readonly number[], ReadonlySet<number>>();
@@ -199,8 +205,7 @@ export function isSkipped({ skipped }: ArrayRecord, index: number): boolean {
 export type ElementResult = 'completed' | 'failed' | 'unknown';
 
 /** The values of an element's item. */
-export function valuesOf(array: ArrayRecord, index: number): readonly string[] {
-  const { text, values = [] } = array.items?.[positionOfIndex(array, index)] ?? {};
+export function valuesOf({ text, values = [] }: ArrayItem = {}): readonly string[] {
   return text === undefined ? values : [text];
 }
 
@@ -214,16 +219,20 @@ type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'> &
 export class ArrayTurn {
   readonly #array: ArrayRecord;
   readonly #marksOf: (block: number) => ElementMarks | undefined;
+  readonly #itemAt: (position: number) => ArrayItem | undefined;
   /** The bitmaps that changed in this tick, by block number. */
   readonly marks = new Map<number, ElementMarks>();
   progress: ArrayProgress;
 
+  /** @param itemAt An element of a streamed array starts only when this returns its item. */
   constructor(
     array: ArrayRecord,
     progress: ArrayProgress,
     marksOf: (block: number) => ElementMarks | undefined,
+    itemAt = (position: number) => array.items?.[position],
   ) {
     this.#array = array;
+    this.#itemAt = itemAt;
     this.progress = progress;
     this.#marksOf = marksOf;
   }
@@ -314,9 +323,15 @@ export class ArrayTurn {
   #take(countMax: number): readonly number[] {
     const { again, next } = this.progress;
     const repeated = this.#takeRetries(Math.min(countMax, again));
-    const fresh = Math.min(countMax - repeated.length, this.#array.count - next);
+    const freshMax = Math.min(countMax - repeated.length, this.#array.count - next);
+    let fresh = 0;
+    while (fresh < freshMax && this.#hasItem(next + fresh)) fresh += 1;
     this.progress = { ...this.progress, again: again - repeated.length, next: next + fresh };
     return [...repeated, ...Array.from({ length: fresh }, (_, index) => next + index)];
+  }
+
+  #hasItem(position: number): boolean {
+    return !this.#array.isStreamed || this.#itemAt(position) !== undefined;
   }
 
   /** Creates all ranks of a multi-node job at once, even if the queue has become full. */
@@ -338,7 +353,7 @@ export class ArrayTurn {
    * dependencies.
    */
   specOf(position: number): TaskSpec {
-    const spec = elementSpec(this.#array, position);
+    const spec = elementSpec(this.#array, position, this.#itemAt(position));
     if (spec.after === undefined || awaitsDependencies(this.#array, this.progress)) return spec;
     const { after: _after, ...others } = spec;
     return others;
@@ -350,11 +365,13 @@ export class ArrayTurn {
       // This limit is only a safeguard: `count` never exceeds the number of bits that are set.
       if (block * elementsPerBlock >= this.#array.count) break;
       const marks = this.#marks(block);
-      const found = setBits(marks.again, count - taken.length);
-      if (found.length === 0) continue;
+      const marked = setBits(marks.again, count - taken.length);
+      const unread = marked.findIndex((at) => !this.#hasItem(block * elementsPerBlock + at));
+      const found = unread < 0 ? marked : marked.slice(0, unread);
       const again = found.reduce((left, offset) => withBit(left, offset, false), marks.again);
-      this.marks.set(block, { ...marks, again });
+      if (found.length > 0) this.marks.set(block, { ...marks, again });
       taken.push(...found.map((offset) => block * elementsPerBlock + offset));
+      if (unread >= 0) break;
     }
     return taken;
   }
@@ -426,7 +443,8 @@ export class ArrayTurn {
     const excerpt = error.slice(0, talliedErrorLengthMax);
     this.#tally(nodeId, (before) => {
       const { failed, causes = [], streak = { count: 0, since: assignedAt } } = before;
-      const cause = () => crc32(`${exitCode} ${masked(excerpt, valuesOf(this.#array, index))}`);
+      const values = valuesOf(this.#itemAt(positionOfIndex(this.#array, index)));
+      const cause = () => crc32(`${exitCode} ${masked(excerpt, values)}`);
       return {
         error: excerpt,
         ...(before.error === undefined && exitCode !== null && { exitCode }),
