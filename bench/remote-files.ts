@@ -10,18 +10,11 @@ import { buildMuster } from './support/executable.ts';
 import { median, spread } from './support/median.ts';
 import { startPair } from './support/node.ts';
 import { record } from './support/results.ts';
+import { sshConfig } from './support/ssh.ts';
 
 const execute = promisify(execFile);
 const mebibytes = 512;
 const rounds = 3;
-
-/** sshd serves one connection on its standard streams. A private /run holds the directory that it needs. */
-const sshConfig = (directory: string) => `IdentityFile ${directory}/key
-UserKnownHostsFile /dev/null
-StrictHostKeyChecking no
-ProxyCommand unshare --mount sh -c 'mount -t tmpfs tmpfs /run && mkdir -m 755 /run/sshd && \
-exec /usr/sbin/sshd -i -f /dev/null -h ${directory}/key -o StrictModes=no -o AuthorizedKeysFile=${directory}/key.pub'
-`;
 
 /** Times `muster run` with a large remote input or output, in turns with rsync over SSH. It needs root. */
 export async function run(): Promise<void> {
