@@ -292,6 +292,14 @@ const source = {
       description:
         'what keeps the value that it has in the cluster, unless the request supplies one',
     }),
+    masked_files: Type.Record(
+      Type.String(),
+      Type.String({ maxLength: serviceLimits.composeFileBytesMax }),
+      {
+        description:
+          'withheld environment files, in which a line `NAME=<hidden>` stands for the stored line',
+      },
+    ),
   }),
   ...planFields,
   skip_backup: SkipBackup,
@@ -302,7 +310,7 @@ export const projectOptions = pick(source, [...sourceOptions, 'service_settings'
 
 const ProjectSource = Type.Object({
   ...projectOptions,
-  ...pick(source, ['files', 'environment', 'revision']),
+  ...pick(source, ['files', 'masked_files', 'environment', 'revision']),
   name: Type.String(),
 });
 export type ProjectSourceView = Wire<typeof ProjectSource>;
@@ -344,6 +352,9 @@ export const projects = defineEndpoints('services', {
       id: Id,
       show_values: Type.Optional(
         Type.Boolean({ description: 'include environment files and shell variables' }),
+      ),
+      mask_secrets: Type.Optional(
+        Type.Boolean({ description: 'with `show_values`: include `masked_files`' }),
       ),
     },
     output: ProjectSource,

@@ -108,6 +108,13 @@ function isOutside(
   if (kind === 'secret') {
     if (deps.services.findProject(project.name)?.secrets.includes(name)) return false;
     const value = scope.secrets.get(name);
+    // The project's own file is missing, which already makes the plan invalid.
+    if (
+      value === undefined &&
+      scope.project.diagnostics.problems.length > 0 &&
+      scope.secretOrigins.has(name)
+    )
+      return false;
     // A file could otherwise claim a well-known name, and receive the value that someone sets later.
     const keys = [...(scope.project.root.get('secrets')?.entries().keys() ?? [])];
     if (value === undefined || !keys.some((key) => resourceName(project.name, key) === name))

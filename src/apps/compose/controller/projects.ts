@@ -28,7 +28,7 @@ import type { ProjectRecord } from '../../services/projects/model/project.ts';
 import type { projects as endpoints, ProjectView } from '../api.ts';
 import { isBindVolume } from '../model/bind-volumes.ts';
 import type { ProjectDeps } from './project-deps.ts';
-import { checkSourceAccess, sourceView } from './source.ts';
+import { checkSourceAccess, maskedFilesOf, sourceView } from './source.ts';
 
 /** A project has the first of these states that any of its services has. */
 const statesByUrgency: readonly ServiceState[] = [
@@ -71,10 +71,12 @@ export class ProjectOperations {
       }
       return this.#view(caller, project);
     },
-    source: ({ id, show_values: showsValues = false }, { caller }) => {
+    source: ({ id, show_values: showsValues = false, mask_secrets: masks }, { caller }) => {
       const project = this.#findAuthorised(caller, id);
       checkSourceAccess(this.#deps, caller, project);
-      return sourceView(this.#deps, project, showsValues);
+      const view = sourceView(this.#deps, project, showsValues);
+      if (!showsValues || !masks) return view;
+      return { ...view, masked_files: maskedFilesOf(this.#deps, project) };
     },
     history: ({ id, show_values: wantsValues }, { caller }) => {
       const { services, operations } = this.#deps;

@@ -9,6 +9,7 @@ import { gatewaySettingsOf, type ServiceRecord } from '../../services/model/serv
 import { type ProjectRecord, sourceOptions } from '../../services/projects/model/project.ts';
 import type { projects as endpoints, ProjectSourceView } from '../api.ts';
 import { pathWithin, resolvePath } from '../model/loader/paths.ts';
+import { maskEnvFile, unmaskEnvFile } from '../model/masked-env.ts';
 import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
 import type { ProjectDeps } from './project-deps.ts';
 
@@ -18,6 +19,8 @@ interface StoredText {
   readonly text: string;
   /** `env` may contain passwords. `secret` contains the value of a secret, which the API never returns. */
   readonly kind: 'compose' | 'env' | 'secret';
+  /** In an environment file: the variables that supply secrets. Without it, the whole text is secret. */
+  readonly secretVariables?: readonly string[];
 }
 
 /** Paths inside the project directory are relative. */
@@ -76,11 +79,12 @@ export function sourceOf(
   const origins = [...secretOrigins.values()];
   const files = [...project.files].map(([path, kind]): [string, StoredText] => {
     const text = source.read(path) ?? '';
-    const hasSecret = origins.some(
-      ({ file, variable }) =>
-        file === path || (kind === 'env' && variable && text.includes(variable)),
+    if (origins.some(({ file }) => file === path)) return [shown(path), { text, kind: 'secret' }];
+    const secretVariables = origins.flatMap(({ variable }) =>
+      kind === 'env' && variable && text.includes(variable) ? variable : [],
     );
-    return [shown(path), { text, kind: hasSecret ? 'secret' : kind }];
+    if (secretVariables.length === 0) return [shown(path), { text, kind }];
+    return [shown(path), { text, kind: 'secret', secretVariables }];
   });
   const variables = Object.entries(request.environment ?? {}).map(
     ([name, text]): [string, StoredText] => [
@@ -107,6 +111,16 @@ export function sourceOf(
   };
 }
 
+/** The services that are not deployed again still have their secrets in the text. */
+function keepingSecrets(earlier: StoredText | undefined, next: StoredText): StoredText {
+  if (earlier?.kind !== 'secret') return next;
+  const { text } = next;
+  const own = next.kind === 'secret' ? next.secretVariables : [];
+  if (!earlier.secretVariables || !own) return { text, kind: 'secret' };
+  const secretVariables = [...new Set([...own, ...earlier.secretVariables])];
+  return { text, kind: 'secret', secretVariables };
+}
+
 /** The source after a deployment that leaves some of the project's services as they are. */
 export function mergedSource(earlier: StoredSource, next: StoredSource): StoredSource {
   const a = earlier.options;
@@ -117,7 +131,7 @@ export function mergedSource(earlier: StoredSource, next: StoredSource): StoredS
   const texts = (key: 'files' | 'variables') => {
     const own = Object.entries(next[key]).map(([name, it]): [string, StoredText] => [
       name,
-      earlier[key][name]?.kind === 'secret' ? { ...it, kind: 'secret' } : it,
+      keepingSecrets(earlier[key][name], it),
     ]);
     return { ...earlier[key], ...Object.fromEntries(own) };
   };
@@ -188,13 +202,24 @@ export function sourceView(
   };
 }
 
+/** Omits a file that a service mounts, because an editor would have to upload its complete text. */
+export function maskedFilesOf(deps: ProjectDeps, project: ProjectRecord): Record<string, string> {
+  const { files = {}, options } = openSource(deps, project) ?? {};
+  const masked = Object.entries(files).flatMap(([name, { text, secretVariables }]) => {
+    const isMounted = options?.paths?.[name]?.files !== undefined;
+    const shown = secretVariables && !isMounted ? maskEnvFile(text, secretVariables) : undefined;
+    return shown === undefined ? [] : [[name, shown] as const];
+  });
+  return Object.fromEntries(masked);
+}
+
 /** Completes a request with the stored files and variables that it lists in `withheld`. */
 export function withStoredValues(
   deps: ProjectDeps,
   request: Request,
   caller: AuthenticatedCaller,
 ): Request {
-  if (request.withheld === undefined) return request;
+  if (request.withheld === undefined && request.masked_files === undefined) return request;
   const project = deps.services.findProject(request.name);
   if (project) checkSourceAccess(deps, caller, project);
   const source = openSource(deps, project);
@@ -209,9 +234,13 @@ export function withStoredValues(
     });
     return { ...Object.fromEntries(stored), ...given };
   };
+  const unmasked = Object.entries(request.masked_files ?? {}).map(([name, edited]) => {
+    const { text = '', secretVariables = [] } = source?.files[name] ?? {};
+    return [name, unmaskEnvFile(edited, text, secretVariables)] as const;
+  });
   return {
     ...request,
-    files: completed('files', request.files),
+    files: completed('files', { ...Object.fromEntries(unmasked), ...request.files }),
     environment: completed('variables', request.environment),
   };
 }

@@ -23,6 +23,8 @@ const escapes: Readonly<Record<string, string>> = {
   '\\': '\\',
 };
 
+const assignment = /^(?:export\s+)?([\w.[\]-]+)\s*(?:[=:](.*))?$/s;
+
 /** The total length of the values, which interpolation can multiply. */
 const totalLengthMax = 4 << 20;
 
@@ -42,9 +44,7 @@ export function readEnvFile(
     const at = { file, line: index + 1, key: '' };
     const line = lines[index]?.trimStart() ?? '';
     if (line === '' || line.startsWith('#')) continue;
-    const pattern = isRaw
-      ? /^([^=\s]+)(?:=(.*))?$/s
-      : /^(?:export\s+)?([\w.[\]-]+)\s*(?:[=:](.*))?$/s;
+    const pattern = isRaw ? /^([^=\s]+)(?:=(.*))?$/s : assignment;
     const [, name, rest] = pattern.exec(line) ?? [];
     if (name === undefined) {
       diagnostics.problem(at, 'expected NAME=VALUE');
@@ -74,6 +74,31 @@ export function readEnvFile(
     totalLength += value?.length ?? 0;
     if (totalLength > totalLengthMax) return diagnostics.problem(at, 'the values are too long');
   }
+}
+
+/** An assignment, which can span several lines, or any other line. */
+export interface EnvEntry {
+  readonly name: string | undefined;
+  /** Without quotes, and before escapes and variables are replaced. */
+  readonly value: string;
+  readonly text: string;
+}
+
+/** Splits a file into entries whose texts, joined by line feeds, are the file. */
+export function entriesOf(text: string): readonly EnvEntry[] {
+  const lines = text.split('\n');
+  const entries: EnvEntry[] = [];
+  for (let index = 0; index < lines.length; index++) {
+    const first = index;
+    const [, name, given = ''] = assignment.exec(lines[index]?.trimStart() ?? '') ?? [];
+    const rest = given.trimStart();
+    const quote = /^["']/.exec(rest)?.[0];
+    const quoted = quote === undefined ? undefined : readQuoted(rest.slice(1), lines, index, quote);
+    if (quote !== undefined) index = quoted?.lastIndex ?? lines.length - 1;
+    const value = quoted?.text ?? rest.split(' #', 1)[0]?.trimEnd() ?? '';
+    entries.push({ name, value, text: lines.slice(first, index + 1).join('\n') });
+  }
+  return entries;
 }
 
 export function unsetNote(name: string): string {
