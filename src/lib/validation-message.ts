@@ -52,18 +52,64 @@ export function inUnits(path: string, value: unknown): string {
   return path.endsWith('_bytes') && value >= 1024 ? ` (${formatSize(value)})` : '';
 }
 
-/** Describes common patterns in words instead of showing the regular expression. */
+/** The requirements of patterns that are more than a list of characters. */
+const patternTexts = new Map([
+  ['^[^\\u0000]*$', 'must not contain a NUL character'],
+  ['^[^\\u0000]+$', 'must not be empty or contain a NUL character'],
+  ['^/[\\x21-\\x7e]*$', 'must be a URL path without spaces, such as /ready'],
+  ['^(/\\.?[\\w~@:+-][\\w.~@:+-]*)+/?$', 'must be a URL path, such as /hooks'],
+  ['^(ssh|ecdsa)-[\\w-]+ [\\w+/=]+( [ -~]*)?$', 'must be a public key, such as ssh-ed25519 AAAA…'],
+  ['^(user|key):[^\\s/,]{1,120}$', 'must be user:NAME or key:NAME'],
+  ['^\\w[\\w.@-]{0,63}$', 'must be a Unix user name or id'],
+  [
+    '^\\w[\\w.@-]{0,63}(:\\w[\\w.@-]{0,63})?$',
+    'must be a Unix user name or id, optionally followed by :GROUP',
+  ],
+  [
+    '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$',
+    'must have only lower-case letters, digits and "-", and must not begin or end with "-"',
+  ],
+  [
+    '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}=[A-Za-z0-9._-]{0,63}$',
+    'must be NAME=VALUE, each with at most 63 letters, digits, ".", "_" and "-"',
+  ],
+  [
+    '^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*|registry:[A-Za-z0-9._:-]+)$',
+    'must be the name of a variable, a file in /run/secrets, or registry:HOST',
+  ],
+]);
+
+/** Describes a pattern in words. Only patterns of values that programs generate are shown as they are. */
 function describePattern(pattern: string): string {
-  if (pattern === '^[^\\u0000]*$') return 'must not contain a NUL character';
+  const known = patternTexts.get(pattern) ?? describeNamePattern(pattern);
+  if (known !== undefined) return known;
   if (pattern.includes('\\.\\.')) {
     return 'must be a path inside the work directory: relative, without "..", backslash or NUL';
   }
-  if (pattern.startsWith('^[A-Za-z0-9][A-Za-z0-9._-]*')) {
-    return 'must begin with a letter or digit and have only letters, digits, ".", "_" and "-"';
-  }
-  if (pattern === '^/[^\\u0000]+$') return 'must be an absolute path, such as /data';
+  if (pattern.startsWith('^/')) return 'must be an absolute path, such as /data';
   if (pattern.startsWith('^[0-9a-f]{')) return `must be lower-case hex of the form ${pattern}`;
   return `must match ${pattern}`;
+}
+
+/** A class for the first character, and one for the others. Each has letters, digits and punctuation. */
+const namePattern = /^\^\[(A-Z)?a-z(0-9)?(_?)\]\[(?:A-Z)?a-z0-9([._:/@+-]*)\](?:\*|\{0,(\d+)\})\$$/;
+
+function describeNamePattern(pattern: string): string | undefined {
+  const match = namePattern.exec(pattern);
+  if (match === null) return undefined;
+  const [, upperCase, digit, underscore, punctuation = '', othersMax] = match;
+  const letter = upperCase ? 'letter' : 'lower-case letter';
+  const first = [letter, digit && 'digit', underscore && '"_"'];
+  const others = [`${letter}s`, 'digits', ...Array.from(punctuation, (sign) => `"${sign}"`)];
+  const length = othersMax ? `, at most ${Number(othersMax) + 1} in all` : '';
+  return `must begin with a ${listOf(first, 'or')} and have only ${listOf(others, 'and')}${length}`;
+}
+
+function listOf(words: readonly (string | undefined)[], conjunction: string): string {
+  return words
+    .filter(Boolean)
+    .join(', ')
+    .replace(/, (?!.*, )/, ` ${conjunction} `);
 }
 
 function article(type: string): string {

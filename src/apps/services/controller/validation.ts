@@ -459,7 +459,17 @@ export class ServiceValidation {
       { caller },
     );
     const service = this.find(name);
-    this.#deps.access.require(caller, 'service.operate', { ...service, isGranted });
+    const { access } = this.#deps;
+    if (!access.may(caller, 'service.operate', { ...service, isGranted })) {
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        'operating the service of another account requires the admin role or a write grant',
+        {
+          details: `${service.name} belongs to ${service.owner}`,
+          suggestion: 'its owner can run: muster services grant',
+        },
+      );
+    }
     return service;
   }
 
