@@ -7,7 +7,7 @@ import { type ClusterFacts, problemsOf } from './problems.ts';
 
 const nowMs = Date.parse('2027-01-04T12:00:00Z');
 const minutesAgo = (minutes: number) => new Date(nowMs - minutes * 60_000).toISOString();
-const nothing = { alerts: [], services: [], nodes: [], gpus: [], arrays: [] };
+const nothing = { alerts: [], silences: [], services: [], nodes: [], gpus: [], arrays: [] };
 
 const problems = (facts: Partial<ClusterFacts>) =>
   problemsOf({ ...nothing, store: undefined, backups: [], joinRequests: [], ...facts }, nowMs);
@@ -125,4 +125,14 @@ test('a service is one problem from its first failure until it recovers or is ac
   assert.deepEqual(links({ services, alerts: [{ ...down, acknowledged_by: 'ann' }] }), []);
   assert.deepEqual(links({ alerts: [down] }), ['/alerts']);
   assert.deepEqual(links({ alerts: [{ ...down, is_recovering: true }] }), []);
+});
+
+test('an offline node is no problem while it is drained or silenced', () => {
+  const node = view<NodeView>({ id: 'n', name: 'd', state: 'offline', disk_usage: null });
+  const silence = (fields: object) =>
+    view<ClusterFacts['silences'][number]>({ rule: null, node: null, ...fields });
+  assert.deepEqual(links({ nodes: [{ ...node, draining: true }] }), []);
+  assert.deepEqual(links({ nodes: [node], silences: [silence({ node: 'd' })] }), []);
+  const others = [silence({ node: 'e' }), silence({ rule: 'disk_full' })];
+  assert.deepEqual(links({ nodes: [node], silences: others }), ['/nodes/n']);
 });

@@ -74,6 +74,7 @@ export interface Problem {
 export interface ClusterFacts {
   readonly store: StatusView['store'] | undefined;
   readonly alerts: readonly AlertView[];
+  readonly silences: OutputOf<'GET /alerts/silences'>;
   readonly services: readonly ServiceView[];
   readonly nodes: readonly NodeView[];
   readonly gpus: readonly GpuState[];
@@ -99,7 +100,7 @@ export function countsAsProblem({ rule }: AlertView): boolean {
 
 /** Returns the problems of the cluster, with the most harmful first. */
 export function problemsOf(facts: ClusterFacts, nowMs: number): readonly Problem[] {
-  const { store, alerts, services, nodes, gpus, backups, joinRequests } = facts;
+  const { store, alerts, silences, services, nodes, gpus, backups, joinRequests } = facts;
   const firing = alerts.filter(isFiring);
   const open = firing.filter((alert) => countsAsProblem(alert) && !isMuted(alert));
   const failing = services.filter(({ name, problems }) => {
@@ -108,13 +109,18 @@ export function problemsOf(facts: ClusterFacts, nowMs: number): readonly Problem
   });
   const hasAlert = ({ rule, mountPoint }: Partial<Problem>, nodeId: string | null) =>
     firing.some((it) => it.rule === rule && it.node_id === nodeId && it.mount_point === mountPoint);
+  const isSilenced = ({ rule }: Problem, { id, name }: NodeView) =>
+    rule !== undefined &&
+    silences.some((it) => (it.rule ?? rule) === rule && [id, name, null].includes(it.node));
   // The problem of a service is more precise than its alert.
   const isExplained = (alert: AlertView) => failing.some(({ name }) => isAboutService(alert, name));
   return byHarm([
     ...(store?.healthy === false ? [storeProblem(store.message)] : []),
     ...open.filter((alert) => !isExplained(alert)).map(alertProblem),
     ...failing.map(serviceProblem),
-    ...nodes.flatMap((node) => nodeProblems(node, gpus).filter((it) => !hasAlert(it, node.id))),
+    ...nodes.flatMap((node) =>
+      nodeProblems(node, gpus).filter((it) => !hasAlert(it, node.id) && !isSilenced(it, node)),
+    ),
     ...backups
       .filter(
         ({ state }) => backupNeedsAttention(state) && !hasAlert({ rule: 'volume_backup' }, null),
@@ -228,7 +234,10 @@ export function nodeProblems(node: NodeView, gpus: readonly GpuState[]): readonl
   const isUp = !isDown(node);
   const lostGpus = gpus.filter((gpu) => gpu.node_id === node.id && (gpu.state ?? 'ok') !== 'ok');
   const all = [
-    !isUp && problem('node_offline', `${name} is ${node.state}`, node.state === 'offline'),
+    // A drained node is in maintenance, and its alert rule exempts it too.
+    !isUp &&
+      !node.draining &&
+      problem('node_offline', `${name} is ${node.state}`, node.state === 'offline'),
     ...failedDisks(node).map(({ mountPoint, failure }) => {
       const text = `the file system ${mountPoint} on ${name} ${diskFailureTexts[failure]}`;
       return { ...problem('disk_failed', text, true), mountPoint };

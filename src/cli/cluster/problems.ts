@@ -23,10 +23,11 @@ export async function readProblems(
     ),
     client.request('GET /application-backups').catch(() => []),
     client.request('GET /nodes/requests').catch(() => []),
+    client.request('GET /alerts/silences').catch(() => []),
   ]).catch(() => null);
   if (lists === null) return null;
-  const [alerts, services, nodes, gpus, arrays, backups, joinRequests] = lists;
-  const facts = { store, alerts, services, nodes, gpus, arrays, backups, joinRequests };
+  const [alerts, services, nodes, gpus, arrays, backups, joinRequests, silences] = lists;
+  const facts = { store, alerts, services, nodes, gpus, arrays, backups, joinRequests, silences };
   return problemsOf(facts, Date.now());
 }
 

@@ -30,6 +30,7 @@ import {
   nodeListTables,
   roundToStep,
 } from './api.ts';
+import { withoutLoad } from './model/gpu-load.ts';
 import type { Trend } from './model/node-columns.ts';
 import { compileNodeList, type NodeListQuery, nodeTotals, noTotals } from './model/node-list.ts';
 
@@ -218,16 +219,16 @@ export function inventoryNodeView(
     cpu_usage: isGone ? null : roundToStep(view.cpu_usage, 1),
     memory_usage: isGone ? null : roundToStep(view.memory_usage, 1),
     disk_usage: roundToStep(view.disk_usage, 1),
-    temperature: roundToStep(view.temperature, 1),
+    temperature: isGone ? null : roundToStep(view.temperature, 1),
     clock_drift_s: view.clock_drift_s === null ? null : Math.round(view.clock_drift_s * 10) / 10,
-    network_bytes_per_s: twoDigits(view.network_bytes_per_s),
+    network_bytes_per_s: isGone ? null : twoDigits(view.network_bytes_per_s),
     uptime_s: roundToStep(view.uptime_s, 60),
     last_seen_at: isoTimeOrNull(
       node.lastSeenAt && Math.floor(node.lastSeenAt / lastSeenStepMs) * lastSeenStepMs,
     ),
     gpus: node.gpus.map((gpu) =>
       gpuView(
-        gpu,
+        isGone ? withoutLoad(gpu) : gpu,
         node.holdersOf(gpu.uuid).map(({ taskId }) => userOf(taskId)),
       ),
     ),

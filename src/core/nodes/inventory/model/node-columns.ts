@@ -26,11 +26,15 @@ export type ListedNode = Facts<'id' | 'name' | 'state' | 'cause', string> &
     string | null
   > &
   Facts<'cpus' | 'cpus_reserved' | 'memory_bytes' | 'memory_reserved_bytes', number> &
-  Facts<'gpu_count' | 'tasks_running', number> &
+  Facts<'gpu_count' | 'gpus_reserved' | 'tasks_running', number> &
   Facts<'cpu_usage' | 'memory_usage' | 'disk_usage' | 'temperature' | 'uptime_s', number | null> &
   Facts<'nic_mbps' | 'nic_max_mbps' | 'clock_drift_s' | 'network_bytes_per_s', number | null> &
   Facts<'roles' | 'tags', readonly string[]> & {
     readonly draining: boolean;
+    readonly mode?: string;
+    readonly trusted?: boolean;
+    readonly ephemeral?: boolean;
+    readonly outbound_only?: boolean;
     readonly speed?: number;
     readonly replicas_running?: number;
     readonly file_systems?: readonly Disk[];
@@ -63,7 +67,6 @@ export type NodeListName = (typeof nodeListNames)[number];
 
 const common = {
   state: ({ node }) => node.state,
-  memory: ({ node }) => node.memory_bytes,
   cpu: ({ node }) => node.cpu_usage,
   trend: ({ node }) => meanOf(node.trend ?? []),
   seen: ({ node }) => node.last_seen_at,
@@ -78,9 +81,10 @@ export const nodeListColumns = {
     roles: ({ node }) => node.roles.join(' '),
     labels: ({ node }) => labelsOf(node).join(' '),
     address: ({ node }) => node.address,
-    cpus: ({ node }) => node.cpus,
+    cpus: ({ node }) => (node.cpus === 0 ? null : node.cpus_reserved),
+    memory: ({ node }) => (node.memory_bytes === 0 ? null : node.memory_reserved_bytes),
     speed: ({ node }) => node.speed ?? null,
-    gpus: ({ node }) => node.gpu_count,
+    gpus: ({ node }) => (node.gpu_count === 0 ? null : node.gpus_reserved),
     used: ({ node }) => node.memory_usage,
     tasks: ({ node }) => jobCountOf(node),
     replicas: ({ node }) => node.replicas_running ?? 0,
@@ -95,7 +99,9 @@ export const nodeListColumns = {
     room: ({ node }) => freeCapacityOf(node)?.cpus ?? null,
     model: ({ gpu }) => gpu?.model ?? null,
     users: usersText,
-    vram: ({ gpu }) => gpu?.memory_total_bytes ?? null,
+    vram: ({ gpu }) => gpu?.memory_used_bytes ?? null,
+    memory: ({ node: { memory_usage: percent, memory_bytes: bytes } }) =>
+      percent === null ? null : Math.round((bytes * percent) / 100),
     util: ({ gpu }) => gpu?.utilization ?? null,
     temp: ({ gpu }) => gpu?.temperature ?? null,
     cputemp: ({ node }) => node.temperature,
@@ -112,7 +118,32 @@ export const nodeListColumns = {
   },
 } satisfies Record<NodeListName, ColumnValues<NodeRow>>;
 
-/** Returns the filterable fields: those of node selectors (`--on`) plus the list's columns. */
+/** The fields that match what a list shows: the headings Node and GPU, and the notes next to a state. */
+const shownFields: Fields<NodeRow> = {
+  node: ({ node }) => node.name,
+  gpu: ({ gpu }) => gpu && [String(gpu.id), gpu.model],
+  state: ({ node }) => [
+    node.state,
+    ...(node.cause === asleepCause ? ['asleep'] : []),
+    ...stateNotesOf(node),
+  ],
+};
+
+export function stateNotesOf(node: ListedNode): readonly string[] {
+  return [
+    node.mode === 'lent' && !node.ephemeral && 'lent',
+    node.trusted === false && 'untrusted',
+    node.ephemeral && 'ephemeral',
+    node.outbound_only && 'outbound-only',
+    node.draining && 'draining',
+    node.state === 'online' && node.lending?.is_open === false && 'not lending',
+  ].filter((note) => typeof note === 'string');
+}
+
+/**
+ * Returns the filterable fields: those of node selectors (`--on`) plus the list's columns. As in a selector,
+ * `cpus`, `memory`, `gpus` and `vram` are totals, although their columns sort by the amount in use.
+ */
 export function filterFields(columns: Fields<NodeRow>, filter: string): Fields<NodeRow> {
   // A filter reads many fields of one node in succession, so convert each node only once.
   let last: readonly [ListedNode, SelectableNode] | undefined;
@@ -124,7 +155,7 @@ export function filterFields(columns: Fields<NodeRow>, filter: string): Fields<N
     },
     ({ gpu }) =>
       gpu && { vendor: gpu.vendor, model: gpu.model, memoryBytes: gpu.memory_total_bytes ?? 0 },
-    columns,
+    { ...columns, ...shownFields },
   );
 }
 

@@ -23,6 +23,7 @@ const gpuOf = (id: number, model: string, mebibytes: number) => ({
   model,
   state: 'ok',
   memory_total_bytes: mebibytes * 2 ** 20,
+  memory_used_bytes: mebibytes,
   used_by: [],
 });
 // These fixtures have only the fields that the tests read.
@@ -33,6 +34,8 @@ const nodes = [
     name: 'nas',
     os: 'linux arch Arch Linux',
     labels: { rack: '12' },
+    memory_reserved_bytes: 1,
+    outbound_only: true,
     gpus: [],
   },
   {
@@ -72,6 +75,17 @@ test('rows of a node stay together, and nodes are ordered by their first row', (
   assert.deepEqual(found('', { sort: 'vram' }), ['rig1', 'rig0', 'nas']);
   assert.deepEqual(found('', { sort: 'vram', page_size: 1 }), ['rig1', 'rig0']);
   assert.deepEqual(found('', { sort: 'trend' }), ['rig0', 'rig1', 'nas']);
+});
+
+test('a filter matches the headings and states that are shown, and a column sorts by its value', () => {
+  assert.deepEqual(found('node:na'), ['nas']);
+  assert.deepEqual(found('gpu:4090'), ['rig0']);
+  assert.deepEqual(found('state:outbound-only'), ['nas']);
+  assert.deepEqual(found('memory>16g', { list: 'allocation', sort: 'memory' }), [
+    'rig0',
+    'rig1',
+    'nas',
+  ]);
 });
 
 test('a busy GPU counts as used, and an offline node has no capacity', () => {

@@ -31,9 +31,20 @@ export function byClock(
   const isWithin = hours === null || hours.allow(fromMs, zone);
   const changeMs = !isOn && isWithin ? fromMs : (hours?.nextChange(fromMs, zone) ?? null);
   if (isOn && isWithin) return { reasons: [], nextChangeAt: changeMs };
-  const next = changeMs === null ? '' : `, next at ${momentText(changeMs, wallMs, zone)}`;
+  const next =
+    changeMs === null
+      ? ''
+      : `, next at ${momentText(changeMs, wallMs, zone)} ${zoneText(zone(changeMs))}`;
   const reason = isOn ? `outside lending hours (${rules.hours})` : turnedOffReason;
   return { reasons: [`${reason}${next}`], nextChangeAt: changeMs };
+}
+
+/** The reader of a reason can be in another time zone than the node. */
+function zoneText(offsetMinutes: number): string {
+  if (offsetMinutes === 0) return 'UTC';
+  const minutes = Math.abs(offsetMinutes);
+  const rest = minutes % 60 === 0 ? '' : `:${minutes % 60}`;
+  return `UTC${offsetMinutes < 0 ? '-' : '+'}${Math.floor(minutes / 60)}${rest}`;
 }
 
 /** Turns lending back on if a timed pause has expired. */

@@ -37,7 +37,7 @@ test('lent memory is capped at the memory of the machine', () => {
 test('outside the lending hours, the reason gives the hours and the next opening', () => {
   const look = gate({ hours: '19:00-07:00' });
   const closed = look(0);
-  assert.deepEqual(closed.reasons, ['outside lending hours (19:00-07:00), next at 19:00']);
+  assert.deepEqual(closed.reasons, ['outside lending hours (19:00-07:00), next at 19:00 UTC']);
   assert.equal(closed.next_change_at, noon + 7 * hourMs);
   const open = look(7 * hourMs);
   assert.equal(open.is_open, true);
@@ -46,7 +46,7 @@ test('outside the lending hours, the reason gives the hours and the next opening
 
 test('a timed pause expires, after which the hours apply', () => {
   const look = gate({ is_on: false, off_until: noon + hourMs, hours: '19:00-07:00' });
-  assert.deepEqual(look(0).reasons, ['lending is turned off, next at 19:00']);
+  assert.deepEqual(look(0).reasons, ['lending is turned off, next at 19:00 UTC']);
   assert.equal(look(hourMs).is_open, false);
   assert.equal(look(hourMs).rules.is_on, true);
   assert.equal(look(7 * hourMs).is_open, true);
