@@ -17,6 +17,10 @@ export interface ChannelTransport {
 
 export interface AlertChannel extends ChannelTransport {
   readonly name: string;
+  /** The last delivery before this controller became the leader, in wall-clock ms. */
+  readonly lastSentAt?: number | undefined;
+  /** Stores the time of a delivery. Never rejects. */
+  recordSent?(at: number): Promise<void>;
 }
 
 /** What a worker needs in order to report that the controller is unreachable. */

@@ -2,7 +2,11 @@
 import type { SecretBox } from '../../../cluster/membership/identity/ports.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Notifier } from '../../../lib/notifier.ts';
-import { type AuditedCommit, Collection } from '../../../platform/store/controller/collection.ts';
+import {
+  type AuditedCommit,
+  Collection,
+  commitWith,
+} from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { observabilityLimits } from '../../limits.ts';
 import type { ChannelKind, ChannelSettings } from '../model/channel.ts';
@@ -35,7 +39,9 @@ const undecryptable: ChannelTransport = {
 
 export class Channels {
   readonly #deps: ChannelsDeps;
-  readonly #records = new Collection<{ kind: ChannelKind; sealed: string }>('alert_channels');
+  readonly #records = new Collection<{ kind: ChannelKind; sealed: string; lastSentAt?: number }>(
+    'alert_channels',
+  );
   /** The channels whose records are durable, by name. */
   readonly #open = new Map<string, StoredChannel>();
   readonly changes = new Notifier();
@@ -46,13 +52,32 @@ export class Channels {
 
   async start(): Promise<void> {
     await this.#records.load(this.#deps.store);
-    for (const [name, { kind, sealed }] of this.#records.all()) {
+    for (const [name, { kind, sealed, lastSentAt }] of this.#records.all()) {
       const text = this.#deps.secretBox.open(labelOf(name), sealed);
       // Only `add` encrypts with this label.
       const settings = text === null ? null : (JSON.parse(text) as ChannelSettings);
       const transport = settings ? this.#deps.createChannel(settings) : undecryptable;
-      this.#open.set(name, { ...transport, name, kind, settings });
+      this.#open.set(name, {
+        ...transport,
+        name,
+        kind,
+        settings,
+        lastSentAt,
+        recordSent: this.#recorderOf(name),
+      });
     }
+  }
+
+  #recorderOf(name: string) {
+    return async (lastSentAt: number): Promise<void> => {
+      const record = this.#records.get(name);
+      if (record === undefined) return;
+      const steps = [this.#records.put(name, { ...record, lastSentAt }, { isBookkeeping: true })];
+      // A channel must also be able to report that the store has failed.
+      await commitWith()
+        .commit(this.#deps.store, [], steps)
+        .catch(() => undefined);
+    };
   }
 
   get all(): readonly StoredChannel[] {
@@ -76,7 +101,13 @@ export class Channels {
   ): Promise<StoredChannel> {
     const { store, secretBox } = this.#deps;
     const { name, kind } = settings;
-    const channel = { ...this.#deps.createChannel(settings), name, kind, settings };
+    const channel = {
+      ...this.#deps.createChannel(settings),
+      name,
+      kind,
+      settings,
+      recordSent: this.#recorderOf(name),
+    };
     this.#checkNew(name);
     await verify?.(channel);
     // Another request may have added a channel in the meantime.

@@ -36,7 +36,7 @@ const records = new WeakMap<AlertChannel, ChannelRecord>();
 
 function recordOf(channel: AlertChannel): ChannelRecord {
   const known = records.get(channel) ?? {
-    lastSentAt: null,
+    lastSentAt: channel.lastSentAt ?? null,
     lastFailedAt: null,
     problem: null,
     waiting: new Set(),
@@ -46,7 +46,7 @@ function recordOf(channel: AlertChannel): ChannelRecord {
   return known;
 }
 
-/** Returns the delivery status of a channel since this controller became the leader. */
+/** Returns the delivery status of a channel. Failures count only since this controller became the leader. */
 export function channelStatus(channel: AlertChannel): Omit<AlertChannelView, 'kind'> {
   const { lastSentAt, lastFailedAt, problem, waiting } = recordOf(channel);
   const isTried = lastSentAt !== null || lastFailedAt !== null;
@@ -129,6 +129,7 @@ export class ChannelSender<Item> {
       throw error;
     }
     this.#sent();
+    await this.#deps.channel.recordSent?.(this.#deps.clock.wallNow());
   }
 
   async #run(): Promise<void> {

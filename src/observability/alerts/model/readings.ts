@@ -146,7 +146,8 @@ function nodeReadings(node: NodeStatus, isStarting: boolean): readonly Reading[]
       ...about,
       rule: 'node_offline',
       value: isStarting && node.profile === null ? null : Number(isUnexpectedlyOffline),
-      text: printable(`${name} is ${node.state}`),
+      // A node that returns is suspect for a moment, which must not rename the alert.
+      text: printable(`${name} is ${isUnexpectedlyOffline ? 'offline' : node.state}`),
     },
     {
       ...about,

@@ -29,8 +29,14 @@ export async function testWebhook(t: TestContext): Promise<TestWebhook> {
     let body = '';
     request.setEncoding('utf8').on('data', (text: string) => (body += text));
     request.on('end', () => {
-      // Only the webhook channel posts to this server.
-      posts.push({ headers: request.headers, body, message: JSON.parse(body) as AlertMessage });
+      posts.push({
+        headers: request.headers,
+        body,
+        get message() {
+          // Only the tests of the webhook channel read this.
+          return JSON.parse(body) as AlertMessage;
+        },
+      });
       response
         .writeHead(status, extra)
         .end(status >= 400 ? `cannot POST ${request.url}` : undefined);
