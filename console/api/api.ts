@@ -8,8 +8,11 @@ import type { ErrorEnvelope, OutputOf, Route, SuccessEnvelope } from '../../src/
 import { type Arguments, buildApiRequest } from '../../src/client/request-builder.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { rateLimitedHeader, rateLimitPauseMs } from '../../src/platform/http/model/rate-limit.ts';
+import type { ExactInput } from '../model/exact-input.ts';
 import type { FormError } from '../model/task-form.ts';
 import { fetchWithProof, onNewProof } from './session-proof.ts';
+
+type ErrorFields = Omit<ErrorEnvelope, 'status' | 'timestamp' | 'request_id'>;
 
 /** A failed request, with the code, message, details and suggestion of the API's error envelope. */
 export class ApiError extends Error {
@@ -23,8 +26,9 @@ export class ApiError extends Error {
   readonly approvals: NonNullable<ErrorEnvelope['approvals']>;
   /** The alternatives between which the user must choose. */
   readonly choices: NonNullable<ErrorEnvelope['choices']>;
+  readonly #envelope: ErrorFields;
 
-  constructor(error: Omit<ErrorEnvelope, 'status' | 'timestamp' | 'request_id'>) {
+  constructor(error: ErrorFields) {
     super(error.message);
     this.field = error.field?.split('/') ?? [];
     this.approvals = error.approvals ?? [];
@@ -33,6 +37,11 @@ export class ApiError extends Error {
     this.reasonCode = error.reason_code;
     this.details = error.details;
     this.suggestion = error.suggestion;
+    this.#envelope = error;
+  }
+
+  withSuggestion(suggestion: string | null): ApiError {
+    return new ApiError({ ...this.#envelope, suggestion });
   }
 }
 
@@ -75,10 +84,21 @@ interface CallOptions {
 }
 
 /** Calls a typed API endpoint on this node. Throws ApiError, or AbortError if `signal` aborts. */
-export async function request<R extends Route>(
+export function request<R extends Route, Given extends Arguments<R>[0]>(
+  route: R,
+  input: ExactInput<R, Given>,
+  options: RequestOptions = {},
+): Promise<OutputOf<R>> {
+  return forwardRequest(route, input, options);
+}
+
+type RequestOptions = Pick<CallOptions, 'signal' | 'hasPassword'>;
+
+/** Like `request`, for generic code whose callers have checked the input. */
+export async function forwardRequest<R extends Route>(
   route: R,
   input: Arguments<R>[0] | undefined,
-  options: Omit<CallOptions, 'body' | 'file' | 'idempotencyKey'> = {},
+  options: RequestOptions = {},
 ): Promise<OutputOf<R>> {
   const { method, path, query = {}, json } = buildApiRequest(route, input);
   const search = Object.keys(query).length === 0 ? '' : `?${new URLSearchParams(query)}`;
@@ -159,6 +179,16 @@ export async function probeStreamError(path: string): Promise<ApiError | null> {
   } catch (thrown) {
     return toApiError(thrown);
   }
+}
+
+/** Returns the data of a stream's first event. `path` has a query. */
+export async function firstEvent(path: string): Promise<unknown> {
+  const response = await fetchOrThrow(`${path}&limit=1`, {});
+  // Error responses follow the error envelope schema.
+  if (!response.ok) throw onErrorResponse((await response.json()) as ErrorEnvelope);
+  const [, data] = /^data: ([^\n]*)/m.exec(await response.text()) ?? [];
+  if (data === undefined) throw onConnectionLost('the stream has ended early');
+  return JSON.parse(data);
 }
 
 /** How often a request is repeated after a rate limit has rejected it. */

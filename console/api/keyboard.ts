@@ -1,6 +1,6 @@
 /** Global keyboard shortcuts, and the closing of menus and the detail panel. */
 import { signal } from '@preact/signals';
-import { navigate, search, segments } from './location.ts';
+import { listSearch, navigate, segments } from './location.ts';
 
 /** The shortcuts listed in the help dialog. */
 export const shortcuts: readonly (readonly [keys: string, meaning: string])[] = [
@@ -48,7 +48,8 @@ export function listenToKeys(showHelp: () => void): () => void {
     else if (event.key === 'k') moveRow(-1);
     else if (event.key === 'x') toggleRowSelection();
     else if (event.key === '`') isDrawerOpen.value = !isDrawerOpen.value;
-    else if (event.key === 'c') navigate('/tasks/new');
+    else if (event.key === 'c')
+      navigate(`/tasks/new${segments.value[0] === 'tasks' ? listSearch() : ''}`);
     else if (event.key === '?') showHelp();
     else if (event.key === 'Escape') closePanel();
     else return;
@@ -65,7 +66,7 @@ export function closePanel(): void {
   const [view, id] = segments.value;
   if (id === undefined || document.querySelector('.panel') === null) return;
   const row = document.querySelector<HTMLElement>('tr[aria-current="true"] [data-row]');
-  navigate(`/${view}${search({ tab: null })}`);
+  navigate(`/${view}${listSearch()}`);
   row?.focus();
 }
 

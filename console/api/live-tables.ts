@@ -18,7 +18,14 @@ import type {
 } from '../../src/client/client.ts';
 import { TableMirror } from '../../src/client/table-mirror.ts';
 import type { NodeListQuery } from '../../src/core/nodes/inventory/model/node-list.ts';
-import { type ApiError, isSignedOut, lostSince, probeStreamError, request } from './api.ts';
+import {
+  type ApiError,
+  firstEvent,
+  isSignedOut,
+  lostSince,
+  probeStreamError,
+  request,
+} from './api.ts';
 import { useLive } from './live.ts';
 import { withProof } from './session-proof.ts';
 
@@ -208,23 +215,40 @@ export function useNodePage(query: Partial<NodeListQuery>): {
   readonly data: LiveNodePage | null;
   readonly error: ApiError | null;
 } {
+  const { tables, error } = useTables(nodeListPath(query));
+  return { data: tables.value && nodePageOf(tables.value), error: error.value };
+}
+
+function nodeListPath(query: Partial<NodeListQuery>): string {
   const entries = Object.entries(query).map(([name, value]) => [name, String(value)]);
-  const { tables, error } = useTables(`/stream/node-list?${new URLSearchParams(entries)}`);
+  return `/stream/node-list?${new URLSearchParams(entries)}`;
+}
+
+function nodePageOf({ rows: tables, knownBy }: LiveTables): LiveNodePage | null {
   // The stream's schema defines the row type of each table.
-  const current = (tables.value?.rows ?? {}) as {
+  const current = tables as {
     readonly nodes?: readonly ListedNodeView[];
     readonly gpus?: readonly ListedGpuView[];
     readonly totals?: readonly NodeListTotals[];
   };
   const { nodes = [], gpus = [], totals: [totals] = [] } = current;
-  if (totals === undefined) return { data: null, error: error.value };
+  if (totals === undefined) return null;
   const sorted = nodes.toSorted(byPosition);
   const gpusOf = Map.groupBy(gpus.toSorted(byPosition), (gpu) => gpu.node_id);
   const rows = sorted.flatMap((node) =>
     (gpusOf.get(node.id) ?? [null]).map((gpu) => ({ node, gpu })),
   );
-  const knownBy = tables.value?.knownBy ?? null;
-  return { data: { nodes: sorted, rows, totals, knownBy }, error: error.value };
+  return { nodes: sorted, rows, totals, knownBy };
+}
+
+/** Reads one page of a node list once. */
+export async function readNodePage(query: Partial<NodeListQuery>): Promise<LiveNodePage | null> {
+  // Event payloads follow the API schema.
+  const { tables } = (await firstEvent(nodeListPath(query))) as LiveListEvent<TableSnapshot>;
+  const rows = Object.entries(tables).map(
+    ([name, it]) => [name, new TableMirror<object>(it).rows] as const,
+  );
+  return nodePageOf({ rows: Object.fromEntries(rows), knownBy: null });
 }
 
 /** Subscribes to the totals of the whole cluster, which every page of a node list includes. */

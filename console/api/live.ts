@@ -3,7 +3,8 @@ import { type Signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { OutputOf, Route } from '../../src/client/client.ts';
 import type { Arguments } from '../../src/client/request-builder.ts';
-import { type ApiError, isSignedOut, request, toApiError } from './api.ts';
+import type { ExactInput } from '../model/exact-input.ts';
+import { type ApiError, forwardRequest, isSignedOut, toApiError } from './api.ts';
 
 /** The state of a polled resource. */
 export interface Live<Data> {
@@ -94,11 +95,11 @@ export function useLive<Data>(
 }
 
 /** Polls one API endpoint. See `useLive`. */
-export function useEndpoint<R extends Route>(
+export function useEndpoint<R extends Route, Given extends Arguments<R>[0]>(
   route: R,
-  input?: Arguments<R>[0],
+  input?: ExactInput<R, Given>,
   intervalMs?: number,
 ): Live<OutputOf<R>> {
   const key = `${route} ${JSON.stringify(input)}`;
-  return useLive(key, (signal) => request(route, input, { signal }), intervalMs);
+  return useLive(key, (signal) => forwardRequest(route, input, { signal }), intervalMs);
 }

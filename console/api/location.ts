@@ -45,6 +45,11 @@ export function search(changes: Readonly<Record<string, string | null>> = {}): s
   return next.size === 0 ? '' : `?${next}`;
 }
 
+/** Returns the query string of the list, without the parameters of the panel next to it. */
+export function listSearch(changes: Readonly<Record<string, string>> = {}): string {
+  return search({ tab: null, attempt: null, pull: null, edit: null, ...changes });
+}
+
 /** Handles internal links and the back button without a page load. Call once at startup. */
 export function followLinks(): void {
   window.addEventListener('popstate', () => {

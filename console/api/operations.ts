@@ -1,10 +1,10 @@
 /** Waits for operations on data. */
 import type { MusterClient } from '../../src/client/muster-client.ts';
 import { requireSuccess, waitForOperation } from '../../src/client/operations.ts';
-import { request } from './api.ts';
+import { forwardRequest } from './api.ts';
 
 const client: Pick<MusterClient, 'request'> = {
-  request: (route, ...[input]) => request(route, input),
+  request: (route, ...[input]) => forwardRequest(route, input),
 };
 
 /** Rejects unless the operation succeeds. The operation continues if its form is closed. */

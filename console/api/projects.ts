@@ -7,15 +7,17 @@ import type {
   OutputOf,
   ProjectPlanView,
   ProjectView,
+  TaskSpec,
   TaskView,
 } from '../../src/client/client.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import { pick } from '../../src/lib/pick.ts';
 import { changedSettings, type GatewayForm } from '../model/gateway-form.ts';
-import { call, request, unwrapForm } from './api.ts';
+import { request, unwrapForm } from './api.ts';
 import { upload } from './files.ts';
 import { untilApplied, untilSucceeded } from './operations.ts';
+import { submitTask } from './tasks.ts';
 
 /** The values of the form that deploys a project. */
 export interface ProjectForm {
@@ -57,12 +59,16 @@ export const composePathOf = ({ stored }: Pick<ProjectForm, 'stored'>): string =
 
 /** The values of the form for a deployed project. */
 export async function storedForm(id: string): Promise<Partial<ProjectForm>> {
-  const stored = await request('GET /projects/:id/source', { id, show_values: true });
+  const stored = await request('GET /projects/:id/source', {
+    id,
+    show_values: true,
+    mask_secrets: true,
+  });
   const {
     [composePathOf({ stored })]: compose = '',
     [pastedFiles.variables]: variables = '',
     ...texts
-  } = stored.files;
+  } = { ...stored.files, ...stored.masked_files };
   return {
     stored,
     compose,
@@ -95,6 +101,8 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
   texts.set(composePathOf(form), form.compose);
   if (variables !== '' || !stored || pastedFiles.variables in stored.files)
     texts.set(pastedFiles.variables, variables);
+  const masked = [...texts].filter(([name]) => stored?.masked_files?.[name] !== undefined);
+  for (const [name] of masked) texts.delete(name);
   const kept =
     stored &&
     pick(stored, [
@@ -113,6 +121,7 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
     services: form.services.split(/[\s,]+/).filter(Boolean),
     name: form.name.trim(),
     files: Object.fromEntries(texts),
+    ...(masked.length > 0 && { masked_files: Object.fromEntries(masked) }),
     paths: { ...stored?.paths, ...Object.fromEntries(added) },
     gateway: unwrapForm(changedSettings(gateway)).value,
     ...(form.isolation && { isolation: form.isolation }),
@@ -137,7 +146,8 @@ async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
 function filesOf({ files, variables, texts, stored }: ProjectForm): readonly File[] {
   const edited = Object.entries({ ...texts, [pastedFiles.variables]: variables }).filter(
     ([name, text]) =>
-      stored?.paths?.[name]?.files ? text !== (stored.files[name] ?? '') : text !== '',
+      stored?.masked_files?.[name] === undefined &&
+      (stored?.paths?.[name]?.files ? text !== (stored.files[name] ?? '') : text !== ''),
   );
   return [...files, ...edited.map(([name, text]) => new File([text], name))];
 }
@@ -209,7 +219,8 @@ export async function runOneOff(
       suggestion: 'start the project, and try again',
     });
   }
-  return await call<TaskView>('POST', '/tasks', {
-    body: { ...spec, ...(command.length > 0 && { command }) },
-  });
+  // The two types differ only in being readonly.
+  const own = spec as TaskSpec;
+  const given = command.length > 0 && { command: [...command] };
+  return await submitTask({ ...own, ...given }, crypto.randomUUID());
 }

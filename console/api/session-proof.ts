@@ -1,7 +1,7 @@
 /** Adds the session's proof to requests. It is read each time, because another tab may sign in again. */
 import { sessionProof } from '../../src/platform/http/model/session-cookie.ts';
 
-const savedProof = () => localStorage.getItem(sessionProof.storageKey) ?? '';
+export const savedProof = (): string => localStorage.getItem(sessionProof.storageKey) ?? '';
 
 /** Calls `fetch` as the signed-in user, and again if another tab has replaced the session meanwhile. */
 export async function fetchWithProof(path: string, init: RequestInit): Promise<Response> {
@@ -15,8 +15,19 @@ export async function fetchWithProof(path: string, init: RequestInit): Promise<R
 
 /** Calls the listener when another tab has saved the proof of a new session. */
 export function onNewProof(listener: () => void): void {
-  addEventListener('storage', ({ key }) => {
-    if (key === sessionProof.storageKey) listener();
+  addEventListener('storage', ({ key, newValue }) => {
+    if (key === sessionProof.storageKey && newValue !== null) listener();
+  });
+}
+
+export function removeProof(): void {
+  localStorage.removeItem(sessionProof.storageKey);
+}
+
+/** Calls the listener when another tab has signed out. */
+export function onProofRemoved(listener: () => void): void {
+  addEventListener('storage', ({ key, newValue }) => {
+    if (key === sessionProof.storageKey && newValue === null) listener();
   });
 }
 

@@ -50,6 +50,8 @@ interface ConfirmProps {
   readonly cancel?: string;
   /** If set, the user must type this name to confirm. */
   readonly name?: string;
+  /** Disables the confirm button. */
+  readonly isLocked?: boolean;
   readonly children: ComponentChildren;
   readonly onConfirm: () => Promise<unknown>;
 }
@@ -63,6 +65,7 @@ export function Confirm({
   action,
   cancel = 'Cancel',
   name,
+  isLocked = false,
   children,
   onConfirm,
   onClose,
@@ -74,7 +77,7 @@ export function Confirm({
         action={action}
         cancel={cancel}
         isDangerous={name !== undefined}
-        isLocked={name !== undefined && typed.value !== name}
+        isLocked={isLocked || (name !== undefined && typed.value !== name)}
         onCancel={onClose}
         onSubmit={() => onConfirm().then(onClose)}
       >
@@ -148,7 +151,7 @@ export function RemoveButton({
 }: {
   readonly name: string;
   readonly remove: () => Promise<unknown>;
-  readonly children: JSX.Element;
+  readonly children: ComponentChildren;
 }) {
   return (
     <ConfirmButton

@@ -6,6 +6,7 @@ import { type ComponentChildren, createContext, type JSX } from 'preact';
 import { useContext, useEffect, useId, useRef } from 'preact/hooks';
 import { preparation, toApiError } from '../api/api.ts';
 import { useAction } from '../api/use-action.ts';
+import { adviceInForm, textAtField } from '../model/form-errors.ts';
 import { sanitise, size } from '../model/format.ts';
 import { ErrorMessage } from './feedback.tsx';
 import { Message } from './message.tsx';
@@ -112,25 +113,35 @@ function useSubmit(onSubmit: () => Promise<unknown>) {
     run(async () => {
       const controls = controlsOf(formRef.current);
       const invalid = controls.find(({ validity }) => !validity.valid);
-      if (invalid !== undefined) return show(invalid, invalid.validationMessage);
+      if (invalid !== undefined) return show(invalid, problemOf(invalid));
       try {
         await onSubmit();
       } catch (thrown) {
         const apiError = toApiError(thrown);
-        const target = controls.find(({ name }) => apiError.field.includes(name));
-        if (target === undefined) throw apiError;
-        // The field takes the place of the flag that the suggestion names.
-        const messages =
-          apiError.reasonCode === 'needs_option'
-            ? [apiError.message, apiError.details]
-            : [apiError.details ?? apiError.message, apiError.suggestion];
-        show(target, messages.filter((part) => part !== null).join('; '));
+        const labels = new Map(controls.map((it) => [it.name, labelOf(it)]));
+        // The innermost name is the most precise, as in `gateway/auth/users`.
+        const name = apiError.field.findLast((part) => labels.has(part));
+        const target = controls.find((it) => it.name === name);
+        if (target === undefined)
+          throw apiError.withSuggestion(adviceInForm(apiError.suggestion, labels));
+        show(target, textAtField(apiError, labels));
       }
     });
   return { place: formRef, wrong: fieldError, isBusy, error, send };
 }
 
 type Control = HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement;
+
+function labelOf(control: Control): string {
+  return control.closest('label')?.querySelector('span')?.textContent ?? control.name;
+}
+
+/** The browser's own message for a pattern does not name the expected value. */
+function problemOf(control: Control): string {
+  const kind = control.validity.patternMismatch && control.dataset.numeric;
+  if (!kind) return control.validationMessage;
+  return kind === 'whole' ? 'enter a whole number, such as 2' : 'enter a number, such as 1.5';
+}
 
 /** Returns the form's controls in document order. */
 function controlsOf(form: HTMLFormElement | null): readonly Control[] {
@@ -205,6 +216,8 @@ export function bindField<Key extends string, State extends Readonly<Record<Key,
   };
 }
 
+const numberPatterns = { whole: '[0-9]+', decimal: '[0-9]*[.]?[0-9]+' };
+
 /** A text input or text area. */
 export function TextField({
   label,
@@ -214,11 +227,12 @@ export function TextField({
   class: className = '',
   rows,
   list,
+  numeric,
   ...input
 }: {
   readonly label: ComponentChildren;
   readonly value: FieldValue;
-  readonly hint?: string;
+  readonly hint?: string | undefined;
   /** The API's name for the field. */
   readonly name?: string;
   readonly class?: string;
@@ -229,11 +243,11 @@ export function TextField({
   readonly type?: 'password';
   /** Defaults to true. */
   readonly required?: boolean;
-  readonly inputMode?: 'decimal';
+  /** Accepts only a number of this kind, which is not negative. */
+  readonly numeric?: keyof typeof numberPatterns;
   readonly autocomplete?: string;
   readonly minLength?: number;
   readonly maxLength?: number;
-  readonly pattern?: string;
   readonly onPaste?: (event: ClipboardEvent) => void;
 }) {
   const baseProps = {
@@ -242,6 +256,11 @@ export function TextField({
     autocomplete: 'off',
     autocapitalize: 'none' as const,
     ...input,
+    ...(numeric && {
+      inputMode: 'decimal' as const,
+      pattern: numberPatterns[numeric],
+      'data-numeric': numeric,
+    }),
     value: value.value,
     onInput: ({ currentTarget }: { readonly currentTarget: FieldValue }) => {
       value.value = currentTarget.value;
@@ -262,24 +281,36 @@ export function TextField({
 /** A drop-down list. */
 export function SelectField<Value extends string>({
   label,
+  name,
+  prompt,
   value,
   options,
 }: {
   readonly label: string;
+  /** The API's name for the field. */
+  readonly name?: string;
+  /** The text of the empty value, which the user must replace with an option. */
+  readonly prompt?: string;
   readonly value: FieldValue<Value>;
   readonly options: readonly (readonly [value: Value, text: ComponentChildren])[];
 }) {
   return (
-    <Field label={label}>
+    <Field label={label} name={name}>
       {(control) => (
         <select
           {...control}
+          required={prompt !== undefined}
           value={value.value}
           onChange={(event) => {
             const selected = options.find(([option]) => option === event.currentTarget.value);
             if (selected !== undefined) value.value = selected[0];
           }}
         >
+          {prompt !== undefined && (
+            <option value="" disabled>
+              {prompt}
+            </option>
+          )}
           {options.map(([option, text]) => (
             <option key={option} value={option}>
               {text}
@@ -312,7 +343,7 @@ export function Checkbox({
         checked={isOn}
         onChange={(event) => onChange(event.currentTarget.checked)}
       />{' '}
-      {label}
+      <span>{label}</span>
       <FieldErrorText name={name} />
     </label>
   );

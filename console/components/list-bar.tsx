@@ -3,12 +3,14 @@
 import { useSignal } from '@preact/signals';
 import { X } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
+import { toCsv } from '../../src/lib/csv.ts';
 import { download } from '../api/files.ts';
 import { search } from '../api/location.ts';
 import { readPreference, savePreference } from '../api/preferences.ts';
+import { useAction } from '../api/use-action.ts';
 import { count, sanitise } from '../model/format.ts';
-import { toCsv } from '../model/rows.ts';
 import { parseViews, type SavedView, withView } from '../model/saved-views.ts';
+import { ErrorMessage } from './feedback.tsx';
 import type { Column } from './table.tsx';
 import type { ViewState } from './view-state.ts';
 
@@ -17,7 +19,7 @@ export function ListBar<Row>({
   name,
   view,
   columns,
-  rows,
+  allRows,
   example,
   problem,
   children,
@@ -26,13 +28,14 @@ export function ListBar<Row>({
   readonly name: string;
   readonly view: ViewState;
   readonly columns: readonly Column<Row>[];
-  /** The filtered and sorted rows. */
-  readonly rows: readonly Row[];
+  /** Returns the filtered and sorted rows of all pages. */
+  readonly allRows: () => Promise<readonly Row[]>;
   readonly example: string;
   /** Syntax error in the filter; null if it is valid. */
   readonly problem: string | null;
   readonly children?: ComponentChildren;
 }) {
+  const { error, isBusy, run } = useAction();
   return (
     <div class="list-bar">
       {children}
@@ -47,11 +50,13 @@ export function ListBar<Row>({
       <button
         type="button"
         class="wide"
-        onClick={() => exportCsv(name, view, columns, rows)}
-        title="Export the current view as CSV"
+        disabled={isBusy}
+        onClick={() => void run(async () => exportCsv(name, view, columns, await allRows()))}
+        title="Export all matching rows as CSV"
       >
         CSV
       </button>
+      <ErrorMessage error={error} />
     </div>
   );
 }

@@ -10,6 +10,8 @@ export interface PlainColumn<Row> {
   /** The text may have long words, such as ids, so it can wrap anywhere. */
   readonly isLong?: boolean;
   readonly cell: (row: Row) => ComponentChildren;
+  /** The column's cell in a last row of totals. */
+  readonly total?: string;
 }
 
 /**
@@ -59,6 +61,17 @@ export function PlainTable<Row>({
             </tr>
           ))}
         </tbody>
+        {columns.some(({ total }) => total !== undefined) && (
+          <tfoot>
+            <tr>
+              {columns.map(({ title, total }) => (
+                <td key={title} data-title={title}>
+                  <b>{total}</b>
+                </td>
+              ))}
+            </tr>
+          </tfoot>
+        )}
       </table>
       {rows.length > rowsMax ? (
         <p class="muted">

@@ -1,6 +1,7 @@
 /** The button that ends the session. */
 import { useSignal } from '@preact/signals';
 import { type ApiError, call, isSignedOut, toApiError } from '../api/api.ts';
+import { clearAfterSignOut } from '../api/session.ts';
 import { Dialog } from './dialog.tsx';
 import { ErrorMessage } from './feedback.tsx';
 
@@ -9,10 +10,11 @@ export function SignOutButton({ class: className = '' }: { readonly class?: stri
   const signOut = async () => {
     try {
       await call('DELETE', '/session');
-      isSignedOut.value = true;
+      clearAfterSignOut();
     } catch (error) {
       // The request itself reports a session that had already ended.
-      if (!isSignedOut.value) failure.value = toApiError(error);
+      if (isSignedOut.value) clearAfterSignOut();
+      else failure.value = toApiError(error);
     }
   };
   return (

@@ -1,4 +1,5 @@
 /** Status badges for nodes, tasks, services and other resources. */
+
 import {
   Circle,
   CircleCheck,
@@ -16,6 +17,7 @@ import {
 } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import type { NodeView } from '../../src/client/client.ts';
+import { stateNotesOf } from '../../src/core/nodes/inventory/model/node-columns.ts';
 import { asleepCause } from '../../src/domain/nodes/liveness.ts';
 import { sanitise } from '../model/format.ts';
 
@@ -66,15 +68,7 @@ const badges: Readonly<Record<string, readonly [level: Level, icon: LucideIcon]>
 
 /** A node's state, and whether it is lent, untrusted, ephemeral, outbound-only, draining or not lending. */
 export function NodeState({ node }: { readonly node: NodeView }) {
-  const isNotLending = node.state === 'online' && node.lending?.is_open === false;
-  const notes = [
-    node.mode === 'lent' && !node.ephemeral && 'lent',
-    !node.trusted && 'untrusted',
-    node.ephemeral && 'ephemeral',
-    node.outbound_only && 'outbound-only',
-    node.draining && 'draining',
-    isNotLending && 'not lending',
-  ].filter(Boolean);
+  const notes = stateNotesOf(node);
   const state = node.cause === asleepCause ? 'asleep' : node.state;
   return <State state={state} {...(notes.length > 0 && { note: notes.join(', ') })} />;
 }

@@ -33,8 +33,6 @@ interface TableProps<Row> {
   readonly classOf?: (row: Row) => string;
   /** Key of the row whose detail panel is open. */
   readonly selected?: string | undefined;
-  /** The server determines the order, so clicking a header does not sort. */
-  readonly isOrdered?: boolean;
   /** Keys of the checked rows. Omit it if the table has no bulk actions. */
   readonly checkedKeys?: Signal<ReadonlySet<string>>;
 }
@@ -57,7 +55,7 @@ export function Table<Row>(props: TableProps<Row>) {
         <thead>
           <tr>
             {shown.map((column, position) => (
-              <Header key={column.key} column={column} view={view} isFixed={props.isOrdered}>
+              <Header key={column.key} column={column} view={view}>
                 {position > 0 || props.checkedKeys === undefined ? null : (
                   <SelectAllCheckbox keys={rows.map(props.keyOf)} checkedKeys={props.checkedKeys} />
                 )}
@@ -152,28 +150,20 @@ function Spacer({ rows }: { readonly rows: number }) {
 function Header<Row>({
   column,
   view,
-  isFixed = false,
   children,
 }: {
   readonly column: Column<Row>;
   readonly view: ViewState;
-  readonly isFixed?: boolean | undefined;
   readonly children?: ComponentChildren;
 }) {
-  const isSorted = view.sort === column.key && !isFixed;
+  const isSorted = view.sort === column.key;
   const order = view.isDescending ? 'descending' : 'ascending';
   const Arrow = view.isDescending ? ArrowDown : ArrowUp;
   const tooltip = `tip-${column.key}`;
   return (
     <th scope="col" class={column.isNumber ? 'number' : ''} aria-sort={isSorted ? order : 'none'}>
       {children}
-      <button
-        type="button"
-        aria-describedby={tooltip}
-        onClick={() => {
-          if (!isFixed) view.sortBy(column.key);
-        }}
-      >
+      <button type="button" aria-describedby={tooltip} onClick={() => view.sortBy(column.key)}>
         {column.title}
         {isSorted ? <Arrow aria-hidden="true" /> : null}
       </button>

@@ -60,7 +60,8 @@ export function viewState<Row>(name: string, all: readonly ViewColumn<Row>[]): V
     // Changing the filter returns to the first page.
     setFilter: (text) => setQuery({ q: text, page: null }),
     sortBy: (key) => {
-      setSetting('sort', sort === key ? `-${key}` : key);
+      // The third click returns to the list's own order.
+      setSetting('sort', sort === key ? `-${key}` : sort === `-${key}` ? '' : key);
       setQuery({ page: null });
     },
     toggleColumn: (key) => {
@@ -96,6 +97,11 @@ export function shownRows<Row>(
   return { rows: sorted, problem: filter.ok ? null : filter.problem };
 }
 
+/** The view's sort order as a parameter for the server. */
+export function sortOf({ sort, isDescending }: ViewState): { readonly sort?: string } {
+  return sort === null ? {} : { sort: `${isDescending ? '-' : ''}${sort}` };
+}
+
 /**
  * Returns the view's filter and sort order as parameters for the server. While the filter has a
  * syntax error, the last valid filter is used, so that the list stays while the user is typing.
@@ -104,9 +110,8 @@ export function useListQuery<Row>(view: ViewState, fields: Fields<Row>) {
   const parsed = parseListFilter(view.filter, fields);
   const filter = useRef('');
   if (parsed.ok) filter.current = view.filter;
-  const sort = view.sort === null ? {} : { sort: `${view.isDescending ? '-' : ''}${view.sort}` };
   return {
-    query: { ...(filter.current !== '' && { filter: filter.current }), ...sort },
+    query: { ...(filter.current !== '' && { filter: filter.current }), ...sortOf(view) },
     problem: parsed.ok ? null : parsed.problem,
   };
 }

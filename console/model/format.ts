@@ -149,8 +149,18 @@ export function dateAndTime(time: string | number): string {
   return `${calendarDate(time)}, ${hourAndMinute(time)}`;
 }
 
+/** `1 Jan 2027, 20:21:05` */
+export function exactTime(time: string | number): string {
+  return `${calendarDate(time)}, ${timeOfDay(time)}`;
+}
+
+/** Formats a time in another time zone, and names the zone: `Wed 6 Jan, 03:00 Asia/Tokyo`. */
+export function timeInZone(time: string, timeZone: string): string {
+  const day = formatOf({ ...dayFields, weekday: 'short', timeZone })(time).replace(',', '');
+  return `${day}, ${formatOf({ ...minuteFields, timeZone })(time)} ${sanitise(timeZone)}`;
+}
+
 /** Formats a time to the second. The date is omitted if it is today. */
 export function timestamp(time: string | number, nowMs: number): string {
-  const date = calendarDate(time);
-  return date === calendarDate(nowMs) ? timeOfDay(time) : `${date}, ${timeOfDay(time)}`;
+  return calendarDate(time) === calendarDate(nowMs) ? timeOfDay(time) : exactTime(time);
 }

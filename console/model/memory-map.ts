@@ -32,6 +32,11 @@ export function allocationsOf({ regions }: Pick<NodeMemoryView, 'regions'>): rea
   return rest.length === 0 ? shown : merged([...shown, ...rest]);
 }
 
+/** A server without regions still counts the records that it keeps for reuse. */
+export function allocatedBytes(memory: Pick<NodeMemoryView, 'regions' | 'used_bytes'>): number {
+  return memory.regions.length === 0 ? 0 : memory.used_bytes;
+}
+
 /** Returns each owner's usage across all nodes, largest first. */
 export function ownersOf(nodes: readonly NodeMemoryView[]): readonly Allocation[] {
   const regions = nodes.flatMap((node) => node.regions);

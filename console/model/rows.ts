@@ -1,17 +1,13 @@
-/** CSV export of table rows. */
+/** Reads the rows of a list for its export. */
 
-/** Formats a table as CSV (RFC 4180), with cells escaped against formula injection. */
-export function toCsv(
-  header: readonly string[],
-  rows: readonly (readonly (string | number | null)[])[],
-): string {
-  return [header, ...rows].map((row) => `${row.map(field).join(',')}\r\n`).join('');
-}
-
-function field(value: string | number | null): string {
-  if (value === null) return '';
-  if (typeof value === 'number') return String(value);
-  // Spreadsheets interpret cells that start with these characters as formulas.
-  const text = /^[\s]*[=+\-@\t\r|%]/.test(value) ? `'${value}` : value;
-  return /[",\r\n]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
+/** Reads a list page by page. `total` counts the items of all pages. */
+export async function allPages<Item>(
+  read: (page: number) => Promise<{ readonly items: readonly Item[]; readonly total: number }>,
+): Promise<readonly Item[]> {
+  const all: Item[] = [];
+  for (let page = 1; ; page++) {
+    const { items, total } = await read(page);
+    for (const item of items) all.push(item);
+    if (items.length === 0 || all.length >= total) return all;
+  }
 }

@@ -1,8 +1,10 @@
 /** Tests for converting between the task form and a task spec. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../src/client/client.ts';
-import { elementsOf, emptyForm, formOf, specOf } from './task-form.ts';
+import { elementsOf } from './array-form.ts';
+import { emptyForm, formOf, specOf } from './task-form.ts';
 
 test('empty fields are omitted from the spec', () => {
   assert.deepEqual(specOf({ ...emptyForm, command: 'uname -a | cat' }), {

@@ -1,14 +1,13 @@
 /** Converts between the task submission form and a task spec. */
 
-import type { InputOf, TaskSpec } from '../../src/client/client.ts';
-import { hasPlaceholder } from '../../src/core/tasks/arrays/model/placeholders.ts';
+import type { TaskSpec } from '../../src/client/client.ts';
 import {
   mountText,
   parseApprovedMount,
   parseVolume,
   volumeText,
 } from '../../src/domain/tasks/mount-options.ts';
-import { parsePackageList } from '../../src/domain/tasks/packages.ts';
+import { packageFileKind, parsePackageList } from '../../src/domain/tasks/packages.ts';
 import { parseSecret, secretText } from '../../src/domain/tasks/secret-option.ts';
 import { hostMountsOf, volumesOf } from '../../src/domain/tasks/storage-spec.ts';
 import { shellWords, splitWords } from '../../src/lib/command-text.ts';
@@ -47,6 +46,8 @@ export interface TaskForm extends ContainerForm {
   readonly hasNetwork: boolean;
   readonly hasHostNetwork: boolean;
   readonly allowUntrusted: boolean;
+  /** Queue the task even if no node of the cluster could run it. */
+  readonly waitsForNode: boolean;
   /** Show a browser notification when the task ends. */
   readonly shouldNotify: boolean;
   /** Environment variables, one `NAME=value` per line. */
@@ -100,6 +101,7 @@ export const emptyForm: TaskForm = {
   hasNetwork: false,
   hasHostNetwork: false,
   allowUntrusted: false,
+  waitsForNode: false,
   ...containerFormOf()[0],
   shouldNotify: false,
   variables: '',
@@ -142,31 +144,8 @@ export function parseField<Value>(field: string, parse: () => Value): Parsed<Val
 
 const variableLine = /^\s*([A-Za-z_][\w.-]*)=(.*)$/;
 
-const linesOf = (text: string) => text.split('\n').flatMap((line) => line.trim() || []);
-
-type Elements = Pick<InputOf<'POST /arrays'>, 'array' | 'items' | 'shell'>;
-
-/** Returns the fields that make the submission a job array, or null for a single task. */
-export function elementsOf(form: TaskForm): Parsed<Elements | null> {
-  const invalid = (field: string, problem: string): FormError => ({ ok: false, field, problem });
-  const times = form.times.trim() || '1';
-  if (!/^0*[1-9]\d*$/.test(times)) return invalid('array', 'must be a whole number of at least 1');
-  const last = Number(times);
-  const values = linesOf(form.values);
-  const field = last > 1 ? 'array' : 'items';
-  const isMultiNode = form.nodes.trim() !== '';
-  if (last === 1 && values.length === 0) return { ok: true, value: isMultiNode ? {} : null };
-  if (isMultiNode)
-    return invalid(field, 'a multi-node job runs one task on each node; leave this field empty');
-  if (values.length === 0) return { ok: true, value: { array: { first: 1, last } } };
-  if (last > 1) return invalid(field, 'each value gets one task; leave this field empty');
-  if (!hasPlaceholder(form.command))
-    return invalid('command', 'write {} where the command takes each value');
-  return {
-    ok: true,
-    value: { items: values.map((value) => ({ values: [value] })), shell: form.isShell },
-  };
-}
+export const linesOf = (text: string): string[] =>
+  text.split('\n').flatMap((line) => line.trim() || []);
 
 /** The mounts, volumes and secrets. */
 function dataOf({ mounts, volumes, secrets, original }: TaskForm): Parsed<Partial<TaskSpec>> {
@@ -218,6 +197,11 @@ export function specOf(form: TaskForm): SpecResult {
   }
   const { cpus, memory, gpus, gpuMemory, timeout, grace, retries, verify } = amounts;
   const { nodes, processesPerNode } = amounts;
+  const file = parsePackageList(form.packages).find(
+    (it) => packageFileKind(it) && !it.includes(':'),
+  );
+  if (file !== undefined)
+    return invalid('packages', `${file} is a file; list its packages here, such as pip:requests`);
   const data = dataOf(form);
   if (!data.ok) return data;
   const lines = form.variables.split('\n').filter((line) => line.trim() !== '');
@@ -297,6 +281,7 @@ function optionsOf(form: TaskForm): Partial<TaskSpec> {
     ...(form.hasHostNetwork && { host_network: true }),
     ...(container && { container }),
     ...(form.allowUntrusted && { allow_untrusted: true }),
+    ...(form.waitsForNode && { queue_if_unsatisfiable: true }),
     ...(notifyChannels.length > 0 && { notify: notifyChannels }),
   };
 }
@@ -335,6 +320,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     network: hasNetwork = false,
     host_network: hasHostNetwork = false,
     allow_untrusted: allowUntrusted = false,
+    queue_if_unsatisfiable: waitsForNode = false,
     container,
     notify = [],
     stdin: _stdin,
@@ -379,6 +365,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     hasNetwork,
     hasHostNetwork,
     allowUntrusted,
+    waitsForNode,
     ...containerForm,
     shouldNotify: channels.length < notify.length,
     variables: variables

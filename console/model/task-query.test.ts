@@ -15,17 +15,15 @@ function problemOf(text: string): string {
   return parsed.problem;
 }
 
-test('filters by name, node and owner, and treats a bare word as a name', () => {
+test('words, negations and comparisons go to the controller, with durations in milliseconds', () => {
   assert.deepEqual(queryOf(''), {});
-  assert.deepEqual(queryOf('"night run" node:nas owner=local'), {
-    name: 'night run',
-    node: 'nas',
-    owner: 'local',
+  assert.deepEqual(queryOf('"night run" trai -name:test took>1m'), {
+    filter: '"night run" "trai" -name:"test" took>"60000"',
   });
 });
 
-test('filters by job array and kind, and accepts a user as the list shows it', () => {
-  assert.deepEqual(queryOf('kind:replica owner:anna'), { kind: 'replica', owner: 'user:anna' });
+test('filters by job array, schedule and kind', () => {
+  assert.deepEqual(queryOf('kind:replica schedule:s1'), { kind: 'replica', schedule: 's1' });
   assert.match(problemOf('kind:pod'), /valid kinds/);
   assert.deepEqual(queryOf('array:g12 state:bad'), { array: 'g12', state: 'failed,timeout' });
 });
@@ -42,11 +40,11 @@ test('states match by substring, alias and negation', () => {
 test('all terms must match, and unsupported filters are reported', () => {
   assert.deepEqual(queryOf('state:active state:running'), { state: 'running' });
   assert.match(problemOf('state:running state:failed'), /no state matches/);
-  assert.match(problemOf('night run'), /only one name is allowed; quote/);
-  assert.match(problemOf('-name:train'), /name filter supports only exact matches/);
+  assert.match(problemOf('took>long'), /needs a duration/);
+  assert.match(problemOf('created>5'), /not a number/);
   assert.match(problemOf('vram>8g'), /unknown field vram/);
 });
 
 test('a field without a value is ignored', () => {
-  assert.deepEqual(queryOf('name:train state:'), { name: 'train' });
+  assert.deepEqual(queryOf('name:train state:'), { filter: 'name:"train"' });
 });

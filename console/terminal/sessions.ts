@@ -4,8 +4,9 @@ import { signal } from '@preact/signals';
 import { readSse } from '../../src/client/sse.ts';
 import { translateCommand } from '../../src/interfaces/compat/retire-cluster/model/command.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
-import { ApiError, call, isSignedOut, toApiError } from '../api/api.ts';
-import { readPreference, savePreference } from '../api/preferences.ts';
+import { ApiError, isSignedOut, toApiError } from '../api/api.ts';
+import { commandOutput } from '../api/commands.ts';
+import { savedHistory, saveHistory } from '../api/session.ts';
 import { fetchWithProof, withProof } from '../api/session-proof.ts';
 import { afterSubmit, insertText, type Line, newLine, pressKey } from '../model/line-editor.ts';
 import type { ThemeName } from '../model/terminal-themes.ts';
@@ -163,7 +164,6 @@ class ShellSession {
 const prompt = 'muster> ';
 const welcome =
   'Muster CLI. Type help to list commands. Tab completes, Ctrl-R searches history, Ctrl-C interrupts.\r\n';
-const historyName = 'terminal.history';
 
 /** An interactive prompt that runs Muster CLI commands through the API. */
 class CommandSession {
@@ -236,7 +236,7 @@ class CommandSession {
 
   async #submit(text: string): Promise<void> {
     this.#line = afterSubmit(this.#line, text);
-    savePreference(historyName, JSON.stringify(this.#line.history));
+    saveHistory(this.#line.history);
     await this.#screen.write('\r\n');
     this.#rowsAbove = 0;
     const split = splitWords(text);
@@ -311,15 +311,6 @@ function commonPrefix(words: readonly string[]): string {
   return first.slice(0, length);
 }
 
-function savedHistory(): readonly string[] {
-  try {
-    const lines: unknown = JSON.parse(readPreference(historyName) ?? '[]');
-    return Array.isArray(lines) ? lines.filter((line) => typeof line === 'string') : [];
-  } catch {
-    return [];
-  }
-}
-
 interface OutputEvent {
   readonly stream: 'stdout' | 'stderr';
   readonly text: string;
@@ -357,8 +348,7 @@ async function runCommand(
 
 /** Returns the completions for the last word. */
 async function completions(words: readonly string[]): Promise<readonly string[]> {
-  const body = { argv: ['__complete', '--', ...words] };
-  const { stdout } = await call<{ readonly stdout: string }>('POST', '/commands', { body });
+  const stdout = await commandOutput(['__complete', '--', ...words]);
   return stdout
     .split('\n')
     .map((line) => line.split('\t', 1)[0] ?? '')

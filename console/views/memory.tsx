@@ -1,15 +1,20 @@
 /** The Memory page. */
+
 import { type Signal, useSignal } from '@preact/signals';
 import type { NodeMemoryView } from '../../src/client/client.ts';
+import { maySubmit } from '../api/identity.ts';
 import { useEndpoint } from '../api/live.ts';
+import { useNodeTotals } from '../api/live-tables.ts';
 import { query, setQuery } from '../api/location.ts';
+import { DialogButton } from '../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../components/feedback.tsx';
 import { FilterBox } from '../components/list-bar.tsx';
 import { currentPage, Pages, pageSize } from '../components/pages.tsx';
 import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
 import { useLatest } from '../components/view-state.ts';
 import { duration, ownerName, plural, sanitise, size } from '../model/format.ts';
-import { type Allocation, allocationsOf, ownersOf } from '../model/memory-map.ts';
+import { type Allocation, allocatedBytes, allocationsOf, ownersOf } from '../model/memory-map.ts';
+import { Allocate, Regions } from './memory-regions.tsx';
 
 /** An owner. Null means local processes; undefined means no selection. */
 type Selection = string | null | undefined;
@@ -18,12 +23,13 @@ type Selection = string | null | undefined;
 export function Memory() {
   const filter = query.value.get('q') ?? '';
   const input = { node: filter.trim().slice(0, 128), page: currentPage(), page_size: pageSize };
-  const { data, error } = useEndpoint('GET /memory/search', input);
+  const { data, error, refresh } = useEndpoint('GET /memory/search', input);
   const page = useLatest(data.value);
   const selected = useSignal<Selection>(undefined);
+  const { nodes = 0, nodes_online: online = 0 } = useNodeTotals()?.totals ?? {};
   if (page === null) return <LoadingOrError error={error.value} />;
   const memories = page.items.flatMap((item) => item.memories);
-  const used = memories.reduce((sum, memory) => sum + memory.used_bytes, 0);
+  const used = memories.reduce((sum, memory) => sum + allocatedBytes(memory), 0);
   const lent = memories.reduce((sum, memory) => sum + memory.lent_bytes, 0);
   const total = page.total;
   const isPartial = page.items.length < total;
@@ -36,7 +42,18 @@ export function Memory() {
           {size(used)} of {size(lent)} allocated on {plural(page.items.length, 'node')}
           {isPartial ? ' on this page' : ''}
         </span>
+        {maySubmit() && lent > 0 && (
+          <DialogButton label="Allocate…" class="primary" onClosed={refresh}>
+            {(onClose) => <Allocate onClose={onClose} />}
+          </DialogButton>
+        )}
       </div>
+      {online < nodes && (
+        <p class="notice warning-edge">
+          The regions on <a href="/nodes?q=-state%3Donline">{plural(nodes - online, 'node')}</a>{' '}
+          that {nodes - online === 1 ? 'is' : 'are'} not online are not shown.
+        </p>
+      )}
       <p class="muted">
         Nodes lend part of their RAM or GPU memory to the cluster. Programs allocate regions of it,
         and read and write them over the network. For a machine’s own memory usage, see{' '}
@@ -59,10 +76,7 @@ export function Memory() {
         </Empty>
       ) : null}
       {lent > 0 && used === 0 ? (
-        <p>
-          No regions allocated{isWholeCluster ? '' : ' on these nodes'}. To allocate one, run{' '}
-          <code>muster mem alloc 64m --lease 1h</code>
-        </p>
+        <p>No regions allocated{isWholeCluster ? '' : ' on these nodes'}.</p>
       ) : null}
       <ul class="plain tiles" aria-label="Nodes">
         {page.items.map((item) => (
@@ -71,6 +85,7 @@ export function Memory() {
       </ul>
       <Pages total={total} />
       {used === 0 ? null : <Allocations memories={memories} selected={selected} />}
+      <Regions memories={memories} onChanged={refresh} />
     </main>
   );
 }
@@ -94,7 +109,7 @@ function NodeTile({
           <div class="line-of muted">
             <span>{isGpu ? 'VRAM' : 'RAM'}</span>
             <span>
-              {size(used)} of {size(lent)}
+              {size(allocatedBytes({ used_bytes: used, regions }))} of {size(lent)}
             </span>
           </div>
           <div class="segments" aria-hidden="true">

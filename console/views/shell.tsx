@@ -18,6 +18,7 @@ import {
   toggleNotifications,
 } from '../api/notifications.ts';
 import { clusterHealth, useClusterHealth } from '../api/problems.ts';
+import { setIdentity } from '../api/session.ts';
 import { isLight, toggleTheme } from '../api/theme.ts';
 import { Dialog } from '../components/dialog.tsx';
 import { Empty } from '../components/feedback.tsx';
@@ -313,7 +314,7 @@ const sessionRefreshMs = 15_000;
 function Account() {
   const session = useEndpoint('GET /session', {}, sessionRefreshMs).data.value;
   useEffect(() => {
-    if (session) identity.value = session;
+    if (session) setIdentity(session);
   }, [session]);
   useEffect(
     () => (areNotificationsOn.value ? subscribeToNotifications() : undefined),

@@ -355,7 +355,12 @@ test('signing out hides all cluster data', async () => {
   const failure = leaving.getByRole('dialog', { name: 'You are still signed in' });
   await failure.getByRole('button', { name: 'Close' }).click();
   await leaving.unrouteAll();
-  await leaving.getByRole('button', { name: 'Sign out' }).click();
+  const signOut = () =>
+    Promise.all([
+      leaving.waitForEvent('load'),
+      leaving.getByRole('button', { name: 'Sign out' }).click(),
+    ]);
+  await signOut();
   await leaving.getByText('You are not signed in').waitFor();
   await leaving.goto(`${muster.origin}/nodes`);
   await leaving.getByText('You are not signed in').waitFor();
@@ -363,7 +368,7 @@ test('signing out hides all cluster data', async () => {
   await otherTab.goto(await muster.signinLink());
   // Simulate the user returning to the tab.
   await leaving.evaluate(`document.dispatchEvent(new Event('visibilitychange'))`);
-  await leaving.getByRole('button', { name: 'Sign out' }).click();
+  await signOut();
   await leaving.getByRole('link', { name: 'Sign in with a password' }).click();
   await leaving.getByLabel('Password').waitFor();
   await leaving.context().close();

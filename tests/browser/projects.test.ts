@@ -214,7 +214,10 @@ test('creates, runs and removes a schedule that uses the volumes of a service', 
   await page.goto(`${muster.origin}/schedules`);
   await create('Service db of the project shop');
   await button('Run now').click();
-  await page.getByRole('row', { name: 'check with shop-db' }).getByText('completed').waitFor();
+  await page
+    .getByRole('row', { name: /check with shop-db/ })
+    .getByText('completed')
+    .waitFor();
   await create('No service: an ordinary task');
   await dialog.getByText('a schedule with this name exists').waitFor();
   await button('Cancel').click();

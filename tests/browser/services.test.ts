@@ -364,7 +364,7 @@ test('shares a directory and stops sharing it', async () => {
     await page.goto(`${muster.origin}/shares`);
     await page.getByRole('button', { name: 'Share directory…' }).click();
     const dialog = page.getByRole('dialog');
-    await dialog.getByRole('textbox', { name: /^Node/ }).fill(node.name);
+    await dialog.getByRole('combobox', { name: /^Node/ }).fill(node.name);
     await dialog.getByRole('textbox', { name: /^Directory/ }).fill(directory);
     await dialog.getByRole('button', { name: 'Share', exact: true }).click();
     const row = page.getByRole('row').filter({ hasText: directory });

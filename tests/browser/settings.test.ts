@@ -32,6 +32,7 @@ test('creates, edits, disables, enables and removes a user', async () => {
   await button('Add').click();
   await row('carol').getByText('enabled').waitFor();
   await page.getByLabel('Role of carol').selectOption('viewer');
+  await button('Change role').click();
   await row('carol').getByRole('button', { name: '× 1' }).click();
   await page.getByRole('textbox', { name: /^Fair-share weight/ }).fill('2');
   await page.getByRole('textbox', { name: /^Max\. running tasks/ }).fill('20');
@@ -198,6 +199,7 @@ test('a viewer cannot manage users but sees their own session', async () => {
   await viewer.goto(`${muster.origin}/settings/users`);
   await viewer.getByText('Permission denied').waitFor();
   await viewer.getByRole('link', { name: 'Sessions' }).click();
+  assert.equal(await viewer.getByRole('link', { name: 'API keys' }).count(), 0);
   await viewer.getByText('this browser').waitFor();
   assert.equal(await viewer.getByRole('row').count(), 2);
   await viewer.context().close();

@@ -106,8 +106,7 @@ function EditRuleDialog({
           label={unit === null ? 'Threshold' : `Threshold (${unit})`}
           name="threshold"
           value={thresholdText}
-          pattern="[0-9]+(\.[0-9]+)?"
-          inputMode="decimal"
+          numeric="decimal"
         />
       )}
       <TextField

@@ -2,7 +2,6 @@
 
 import { useSignal } from '@preact/signals';
 import type { AlertChannelView } from '../../../src/client/client.ts';
-import { splitWords } from '../../../src/lib/command-text.ts';
 import type { ChannelKind } from '../../../src/observability/alerts/model/channel.ts';
 import { request } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
@@ -13,6 +12,7 @@ import { ErrorMessage } from '../../components/feedback.tsx';
 import { bindField, Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
+import { channelOf, emptyChannel, fieldsOfKind } from '../../model/channel-form.ts';
 import { ago, sanitise } from '../../model/format.ts';
 
 const pollMs = 10_000;
@@ -105,70 +105,18 @@ const kinds = [
   ['command', 'Command on the controller'],
 ] as const;
 
-const emptyForm = {
-  url: '',
-  secret: '',
-  to: '',
-  from: '',
-  server: '',
-  user: '',
-  password: '',
-  command: '',
-};
-const concealed = { type: 'password', autocomplete: 'new-password', required: false } as const;
-
-/** The properties of each kind's text fields. */
-const fieldsOfKind = {
-  ntfy: [
-    {
-      name: 'url',
-      label: 'Topic URL',
-      placeholder: 'https://ntfy.sh/a-hard-to-guess-topic',
-      hint: 'Subscribe to the same topic in the ntfy app.',
-    },
-  ],
-  email: [
-    { name: 'to', label: 'Recipients', placeholder: 'me@example.org, you@example.org' },
-    { name: 'server', label: 'SMTP server', placeholder: 'mail.example.org:587' },
-    { name: 'user', label: 'SMTP user (optional)', required: false },
-    { name: 'password', label: 'SMTP password (optional)', ...concealed },
-    { name: 'from', label: 'Sender (optional)', required: false },
-  ],
-  webhook: [
-    { name: 'url', label: 'Webhook URL', placeholder: 'https://hooks.example.org/abc' },
-    { name: 'secret', label: 'Signing secret (optional)', ...concealed },
-  ],
-  command: [
-    {
-      name: 'command',
-      label: 'Command',
-      placeholder: '/usr/local/bin/notify',
-      hint: 'Runs without a shell, and receives each notification as JSON on standard input.',
-    },
-  ],
-} as const;
-
-function valueOf(field: keyof typeof emptyForm, text: string) {
-  if (field === 'to') return text.split(/[\s,;]+/).filter(Boolean);
-  if (field === 'command') return splitWords(text) ?? [];
-  return field === 'password' || field === 'secret' ? text : text.trim();
-}
-
 function AddChannel({ onClose }: { readonly onClose: () => void }) {
   const kind = useSignal<ChannelKind>('ntfy');
   const channelName = useSignal('');
-  const form = useSignal(emptyForm);
+  const form = useSignal(emptyChannel);
   const shouldTest = useSignal(true);
   const fields = fieldsOfKind[kind.value];
-  const add = () => {
-    const filled = fields.map(({ name }) => name).filter((name) => form.value[name] !== '');
-    return request('POST /alerts/channels', {
-      ...Object.fromEntries(filled.map((name) => [name, valueOf(name, form.value[name])])),
-      kind: kind.value,
+  const add = () =>
+    request('POST /alerts/channels', {
+      ...channelOf(kind.value, form.value),
       name: channelName.value.trim() || kind.value,
       test: shouldTest.value,
     });
-  };
   return (
     <Confirm title="Add notification channel" action="Add" onClose={onClose} onConfirm={add}>
       <SelectField label="Kind" value={kind} options={kinds} />

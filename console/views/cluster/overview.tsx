@@ -4,6 +4,7 @@ import { Globe, Play } from 'lucide-preact';
 import { serviceHref } from '../../../src/apps/services/model/service-href.ts';
 import type { LiveJobView, NodeView, ServiceView } from '../../../src/client/client.ts';
 import { fullestDiskUsage, isDown } from '../../../src/core/nodes/inventory/model/node-columns.ts';
+import { nodesText } from '../../../src/core/tasks/model/job-columns.ts';
 import { request } from '../../api/api.ts';
 import { isAdmin, maySubmit } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
@@ -24,7 +25,7 @@ import { count, lastSeen, ownerName, percent, sanitise, size } from '../../model
 import { GpuUsers, modelOf } from '../nodes/hardware-columns.tsx';
 import { AddNodeButton } from '../nodes/invite.tsx';
 import { ServiceAddresses } from '../services/service-links.tsx';
-import { JobProgress, jobHref, nodesText, timeText, titleOf } from '../tasks/task-columns.tsx';
+import { JobProgress, jobHref, timeText, titleOf } from '../tasks/task-columns.tsx';
 import { Attention } from './attention.tsx';
 
 /** Limits that keep the page short in a large cluster. Each section links to its full list. */

@@ -3,12 +3,14 @@
 import { useSignal } from '@preact/signals';
 import type { NodeView, PolicyTestView, PolicyView } from '../../../src/client/client.ts';
 import { request, toApiError, unwrapForm } from '../../api/api.ts';
+import { useDraft } from '../../api/drafts.ts';
 import { isAdmin } from '../../api/identity.ts';
 import { useLive } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
-import { TextField } from '../../components/form.tsx';
+import { bindField, TextField } from '../../components/form.tsx';
+import { OutdatedDraft } from '../../components/outdated-draft.tsx';
 import { currentPage, Pages, pageSize } from '../../components/pages.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import {
@@ -128,8 +130,10 @@ function Editor({
   readonly policy: PolicyView | null;
   readonly onClose: () => void;
 }) {
-  const name = useSignal(policy?.name ?? '');
-  const source = useSignal(policy?.source ?? example);
+  const saved = { name: policy?.name ?? '', source: policy?.source ?? example };
+  const draft = useDraft(`policy ${saved.name}`, saved);
+  const name = bindField(draft.values, 'name');
+  const source = bindField(draft.values, 'source');
   const tested = useSignal<{ readonly source: string; readonly result: PolicyTestView } | null>(
     null,
   );
@@ -146,8 +150,9 @@ function Editor({
       title={policy === null ? 'New policy' : `Edit ${policy.name}`}
       action="Apply"
       onClose={onClose}
-      onConfirm={() => request('POST /policies', file()).catch(showAtSource)}
+      onConfirm={() => request('POST /policies', file()).then(draft.discard, showAtSource)}
     >
+      <OutdatedDraft draft={draft} noun="policy" />
       {policy === null ? (
         <TextField
           label="Name"
@@ -259,8 +264,7 @@ function PriceEditor({ node, onClose }: { readonly node: NodeView; readonly onCl
         name="price"
         value={price}
         required={false}
-        inputMode="decimal"
-        pattern="[0-9]*[.]?[0-9]+"
+        numeric="decimal"
         hint="A number in any unit, such as 0.35. Rules read it as node.price. Leave it empty to remove the price."
       />
     </Confirm>

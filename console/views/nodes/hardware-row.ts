@@ -32,12 +32,17 @@ export function hardwareQuickFilters(totals: NodeListTotals): readonly QuickFilt
   ];
 }
 
-/** Formats free capacity, such as `18 CPUs, 51 GiB, 1 GPU`. A node with no free CPU is `full`. */
-export function freeCapacityText(node: NodeView): string {
+/**
+ * Formats free capacity, such as `18 CPUs, 51 GiB, 1 GPU`. A node with no free CPU is `full`.
+ * @param gpus The number of free GPUs. The default also counts those that other processes use.
+ */
+export function freeCapacityText(
+  node: NodeView,
+  gpus: number = node.gpu_count - node.gpus_reserved,
+): string {
   const free = freeCapacityOf(node);
   if (free === null) return '–';
   if (free.cpus === 0) return 'full';
-  const gpus = node.gpu_count - node.gpus_reserved;
   const amounts = [plural(Number(free.cpus.toFixed(1)), 'CPU'), size(free.bytes)];
   return [...amounts, ...(gpus > 0 ? [plural(gpus, 'GPU')] : [])].join(', ');
 }

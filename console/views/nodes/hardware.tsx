@@ -1,4 +1,5 @@
 /** The Hardware tab of the Nodes page. */
+import { sortRows } from '../../../src/lib/list-query.ts';
 import { type HardwareRow, useNodeTotals } from '../../api/live-tables.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { ListBar, QuickFilters } from '../../components/list-bar.tsx';
@@ -24,9 +25,14 @@ const quickFiltersMinNodes = 10;
 export function Hardware() {
   const columns = useNodeTotals()?.totals.gpus === 0 ? columnsWithoutGpus : hardwareColumns;
   const view = viewState('hardware', columns);
-  const { data, error, problem } = useNodeList('hardware', view);
+  const { data, error, problem, allRows } = useNodeList('hardware', view);
   if (data === null) return <LoadingOrError error={error} />;
-  const { rows, totals } = data;
+  const { totals } = data;
+  // The controller keeps the GPUs of a node together, which hides the order of a GPU's column.
+  const column = columns.find(({ key }) => key === view.sort);
+  const inOrder = (all: readonly HardwareRow[]) =>
+    column ? sortRows(all, (row) => column.value(row), view.isDescending) : all;
+  const rows = inOrder(data.rows);
   const quickFilters = totals.nodes < quickFiltersMinNodes ? [] : hardwareQuickFilters(totals);
   return (
     <main>
@@ -49,7 +55,7 @@ export function Hardware() {
         columns={columns}
         example="vram>8g state:online model:4090"
         view={view}
-        rows={rows}
+        allRows={async () => inOrder(await allRows())}
         problem={problem}
       >
         {quickFilters.length === 0 ? null : (

@@ -2,7 +2,7 @@
 
 import { signal, useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
-import type { JoinCodeView } from '../../../src/client/client.ts';
+import type { InputOf, JoinCodeView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
@@ -60,7 +60,7 @@ function NodeInvitation() {
   const typedName = useSignal('');
   const name = useSignal('');
   const lacksName = lent && name.value === '';
-  const options = lent ? { lent, name: name.value } : grants.value;
+  const options: InputOf<'POST /join/codes'> = lent ? { lent, name: name.value } : grants.value;
   const wanted = JSON.stringify(options);
   const requested = useSignal('');
   useEffect(() => {

@@ -4,6 +4,7 @@ import { CircleX } from 'lucide-preact';
 import type { MemberView, NetworkView, UnknownPeerView } from '../../../src/client/client.ts';
 import { memberValues } from '../../../src/cluster/membership/gossip/model/member-columns.ts';
 import { countedNames } from '../../../src/lib/counted-names.ts';
+import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { ListBar } from '../../components/list-bar.tsx';
@@ -13,6 +14,7 @@ import { State } from '../../components/state.tsx';
 import { type Column, type ServerColumn, Table } from '../../components/table.tsx';
 import { useLatest, useListQuery, viewState } from '../../components/view-state.ts';
 import { duration, plural, sanitise } from '../../model/format.ts';
+import { allPages } from '../../model/rows.ts';
 import { SectionTabs } from '../navigation.tsx';
 
 /** Lists gossip members as seen by the responding node, followed by discovered non-members. */
@@ -36,7 +38,7 @@ export function Members() {
         columns={memberColumns}
         example="status:alive kind:agent rtt>5"
         view={view}
-        rows={rows}
+        allRows={() => allPages((at) => request('GET /members/search', { ...input, page: at }))}
         problem={problem}
       />
       {rows.length === 0 ? (

@@ -3,6 +3,7 @@
 import type { ComponentChildren } from 'preact';
 import {
   fullestDiskUsage,
+  gpuStatusOf,
   isNearlyFull,
 } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import { formatSpeed } from '../../../src/domain/nodes/speed.ts';
@@ -27,6 +28,7 @@ export function NodeCards({
       {nodes.map(([first, ...others]) => {
         if (first === undefined) return null;
         const { node } = first;
+        const freeGpus = [first, ...others].filter((row) => gpuStatusOf(row) === 'free');
         const diskUsage = fullestDiskUsage(node);
         return (
           <li key={node.id} class={`edge-${node.state}`}>
@@ -38,7 +40,7 @@ export function NodeCards({
             </h2>
             {node.state === 'online' && (
               <p class="muted">
-                Available: {freeCapacityText(node)}
+                Available: {freeCapacityText(node, freeGpus.length)}
                 {node.speed ? ` · speed ${formatSpeed(node.speed)}` : null}
               </p>
             )}

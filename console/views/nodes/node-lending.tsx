@@ -7,10 +7,12 @@ import { request, unwrapForm } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
 import { bindField, Checkbox, SelectField, TextField } from '../../components/form.tsx';
+import { RemovalButton } from '../../components/removal.tsx';
 import { Verdict } from '../../components/state.tsx';
 import { sanitise, until } from '../../model/format.ts';
 import { lendingChangeOf, lendingFormOf, lendingSummary } from '../../model/lending-form.ts';
 import { GrantsButton } from '../services/grants.tsx';
+import { NodeField } from './node-field.tsx';
 
 const servedTexts = {
   no: 'not served',
@@ -127,15 +129,18 @@ export function StopSharingButton({
 }) {
   return (
     isAdmin() && (
-      <ConfirmButton
+      <RemovalButton
         label="Stop sharing"
         title={`Stop sharing ${sanitise(directory)}?`}
         action="Stop sharing"
         onClosed={onClosed}
-        onConfirm={() => change({ id: nodeId }, { unshare: directory })}
+        preview={(signal) =>
+          request('GET /nodes/:id/removal', { id: nodeId, share: directory }, { signal })
+        }
+        remove={() => request('POST /nodes/:id/lending', { id: nodeId, unshare: directory })}
       >
-        <p>Running tasks on this node keep their access.</p>
-      </ConfirmButton>
+        <p>Running tasks on this node keep their access until they restart.</p>
+      </RemovalButton>
     )
   );
 }
@@ -163,11 +168,11 @@ export function ShareDialog({
       action="Share"
       cancel="Cancel"
       onClose={onClose}
-      onConfirm={() => change(node ?? { id: nodeName.value.trim() }, { share: share() })}
+      onConfirm={() => change(node ?? { name: nodeName.value.trim() }, { share: share() })}
     >
-      {node ? null : <TextField label="Node" value={nodeName} />}
-      <TextField label="Directory" placeholder="/srv/data" value={path} />
-      <TextField label="Serve to other nodes as" required={false} value={name} />
+      {node ? null : <NodeField value={nodeName} />}
+      <TextField label="Directory" name="path" placeholder="/srv/data" value={path} />
+      <TextField label="Serve to other nodes as" name="name" required={false} value={name} />
       <Checkbox
         label="Let tasks write"
         isOn={write.value}
@@ -264,6 +269,7 @@ function LendingRulesDialog({ node, lending: { rules }, onClose }: LendingProps 
   );
 }
 
-async function change({ id }: Pick<NodeView, 'id'>, values: LendingChange): Promise<void> {
+/** The audit log shows the node as the request names it, and a name is easier to read than an id. */
+async function change({ name: id }: Pick<NodeView, 'name'>, values: LendingChange): Promise<void> {
   await request('POST /nodes/:id/lending', { id, ...values });
 }

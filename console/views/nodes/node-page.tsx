@@ -3,6 +3,7 @@
 import { useSignal } from '@preact/signals';
 import { ChevronDown } from 'lucide-preact';
 import type { GpuView, LiveJobView, NodeDetailView, NodeView } from '../../../src/client/client.ts';
+import { withoutLoad } from '../../../src/core/nodes/inventory/model/gpu-load.ts';
 import { isDown } from '../../../src/core/nodes/inventory/model/node-columns.ts';
 import { gpuFailures } from '../../../src/domain/runtimes/gpu-runtimes.ts';
 import { request } from '../../api/api.ts';
@@ -16,6 +17,7 @@ import { TextField } from '../../components/form.tsx';
 import { Message } from '../../components/message.tsx';
 import { pageSize } from '../../components/pages.tsx';
 import { Card, PropertyList } from '../../components/panel.tsx';
+import { RemovalButton } from '../../components/removal.tsx';
 import { NodeState, Verdict } from '../../components/state.tsx';
 import {
   ago,
@@ -23,6 +25,7 @@ import {
   celsius,
   dateAndTime,
   duration,
+  escapeInvisible,
   labelsText,
   lastSeen,
   linkSpeed,
@@ -37,6 +40,7 @@ import { userText } from './hardware-row.ts';
 import { NodeCharts } from './node-charts.tsx';
 import { NodeDisks } from './node-disk.tsx';
 import { NodeFailure } from './node-failure.tsx';
+import { NodeLabels } from './node-labels.tsx';
 import { NodeLending } from './node-lending.tsx';
 import { ChangeTrust, GatewayButton } from './node-trust.tsx';
 
@@ -65,7 +69,8 @@ function Content({
   readonly node: NodeDetailView;
   readonly onChanged: () => void;
 }) {
-  const { machine, metrics } = node;
+  const { machine } = node;
+  const metrics = currentMetrics(node);
   const summary = [
     machine?.os.name,
     node.cpus > 0 && plural(node.cpus, 'CPU'),
@@ -84,7 +89,9 @@ function Content({
       )}
       <NodeCharts nodeId={node.id} />
       <div class="cards">
-        {node.gpus.length > 0 && <NodeGpus nodeId={node.id} gpus={node.gpus} />}
+        {node.gpus.length > 0 && (
+          <NodeGpus nodeId={node.id} gpus={isGone(node) ? node.gpus.map(withoutLoad) : node.gpus} />
+        )}
         <NodeDisks node={node} />
         <NodeTasks node={node} />
       </div>
@@ -102,13 +109,20 @@ function Content({
   );
 }
 
+const isGone = ({ state }: NodeView) => state === 'offline' || state === 'left';
+
+function currentMetrics(node: NodeDetailView): Partial<NodeDetailView['metrics']> {
+  return isGone(node) ? {} : node.metrics;
+}
+
 /** Joins the distinct values that are known. */
 function listOf(values: readonly (string | null | undefined)[]): string {
   return [...new Set(values)].filter(Boolean).join(', ');
 }
 
 function machineFacts(node: NodeDetailView): readonly (readonly [string, string])[] {
-  const { machine, metrics, observed } = node;
+  const { machine, observed } = node;
+  const metrics = currentMetrics(node);
   const nic = machine?.interfaces.find(({ is_default: isDefault }) => isDefault);
   const memory = [
     size(node.memory_bytes),
@@ -180,7 +194,9 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ['ID', node.id],
   ];
   return facts.flatMap(([name, value]) =>
-    value === null || value === undefined || value === '' ? [] : [[name, sanitise(value)] as const],
+    value === null || value === undefined || value === ''
+      ? []
+      : [[name, escapeInvisible(value)] as const],
   );
 }
 
@@ -293,26 +309,10 @@ function NodeActions({
   node,
   onChanged,
 }: {
-  readonly node: NodeView &
-    Partial<Record<'dependent_keys' | 'other_logins' | 'only_here', readonly string[]>> & {
-      readonly loss_id?: string;
-    };
+  readonly node: NodeDetailView;
   readonly onChanged: () => void;
 }) {
   const { id, draining, only_here: holdings = [] } = node;
-  const onlyHere = (heading: string) =>
-    holdings.length > 0 && (
-      <>
-        <p>{heading}</p>
-        <ul>
-          {holdings.map((line) => (
-            <li key={line}>
-              <Message text={line} />
-            </li>
-          ))}
-        </ul>
-      </>
-    );
   const name = sanitise(node.name);
   return (
     <div class="buttons">
@@ -324,14 +324,25 @@ function NodeActions({
         title={draining ? `Undrain ${name}?` : `Drain ${name}?`}
         action={draining ? 'Undrain' : 'Drain'}
         onClosed={onChanged}
-        onConfirm={() => request('POST /nodes/:id/drain', { id, enabled: !draining })}
+        onConfirm={() => request('POST /nodes/:id/drain', { id: node.name, enabled: !draining })}
       >
         <p>
           {draining
             ? 'New tasks will be scheduled on this node again.'
             : 'No new tasks will be scheduled on this node. Running tasks continue. You can undrain it at any time.'}
         </p>
-        {!draining && onlyHere('Only this node has:')}
+        {!draining && holdings.length > 0 && (
+          <>
+            <p>Only this node has:</p>
+            <ul>
+              {holdings.map((line) => (
+                <li key={line}>
+                  <Message text={line} />
+                </li>
+              ))}
+            </ul>
+          </>
+        )}
       </ConfirmButton>
       <details class="menu">
         <summary>
@@ -344,41 +355,28 @@ function NodeActions({
           {node.mode === 'managed' && !node.ephemeral && !node.roles.includes('controller') && (
             <GatewayButton node={node} onChanged={onChanged} />
           )}
+          <DialogButton label="Labels…" onClosed={onChanged}>
+            {(onClose) => <NodeLabels node={node} onClose={onClose} />}
+          </DialogButton>
           <DialogButton label="Rename…" onClosed={onChanged}>
             {(onClose) => <Rename node={node} onClose={onClose} />}
           </DialogButton>
-          <ConfirmButton
+          <RemovalButton
             label="Remove…"
-            class="dangerous"
             title={`Remove ${name} from the cluster?`}
             action="Remove"
             name={name}
             onClosed={onChanged}
-            onConfirm={async () => {
-              await request('DELETE /nodes/:id', {
-                id,
-                accept_loss: holdings.length > 0,
-                loss_id: node.loss_id,
-              });
-              navigate('/nodes');
-            }}
+            preview={(signal) => request('GET /nodes/:id/removal', { id }, { signal })}
+            remove={(acceptance) =>
+              request('DELETE /nodes/:id', { id, ...acceptance }).then(() => navigate('/nodes'))
+            }
           >
             <p>
               The node’s certificate is revoked immediately and its tasks are rescheduled. To
               return, it must join the cluster again. This cannot be undone.
             </p>
-            {onlyHere('The cluster loses this data, which only this node has:')}
-            <p>
-              Logins and API keys that are revoked:{' '}
-              {sanitise(node.dependent_keys?.join(', ') || 'none')}
-            </p>
-            {node.other_logins?.length ? (
-              <p>
-                These logins may also be on that machine, and stay valid until you revoke them in
-                the settings: {sanitise(node.other_logins.join(', '))}
-              </p>
-            ) : null}
-          </ConfirmButton>
+          </RemovalButton>
         </div>
       </details>
     </div>

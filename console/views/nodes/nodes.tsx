@@ -6,7 +6,7 @@ import { nodeListColumns } from '../../../src/core/nodes/inventory/model/node-co
 import { formatSpeed } from '../../../src/domain/nodes/speed.ts';
 import { request as apiRequest } from '../../api/api.ts';
 import { isAdmin } from '../../api/identity.ts';
-import { useEndpoint } from '../../api/live.ts';
+import { useJoinRequests } from '../../api/problems.ts';
 import { Sparkline } from '../../components/chart.tsx';
 import { Confirm, DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
@@ -27,7 +27,7 @@ import { UpgradeNodes } from './upgrade-nodes.tsx';
 /** The node list, pending join requests and the button that adds a node. */
 export function Nodes() {
   const view = viewState('nodes', nodeColumns);
-  const { data, error, problem } = useNodeList('allocation', view);
+  const { data, error, problem, allRows } = useNodeList('allocation', view);
   if (data === null) return <LoadingOrError error={error} />;
   const { nodes, rows, totals } = data;
   return (
@@ -47,7 +47,7 @@ export function Nodes() {
         name="nodes"
         columns={nodeColumns}
         example="state:online vram>8g os:debian -rack:2"
-        rows={nodes}
+        allRows={async () => [...new Set((await allRows()).map(({ node }) => node))]}
         view={view}
         problem={problem}
       />
@@ -75,7 +75,7 @@ export function Nodes() {
 
 /** Pending join requests. Renders nothing for users who may not approve them. */
 function JoinRequests() {
-  const { data, refresh } = useEndpoint('GET /nodes/requests');
+  const { data, refresh } = useJoinRequests();
   const pending = useSignal<{
     readonly request: JoinRequestView;
     readonly verb: 'approve' | 'deny';
@@ -142,8 +142,7 @@ function DecisionDialog({
       onConfirm={async () => {
         const { id, digits } = request;
         if (!isApproval) return void (await apiRequest('POST /nodes/requests/:id/deny', { id }));
-        const digitsField = digits === null ? {} : { digits };
-        const input = { id, ...admission.value, ...digitsField };
+        const input = { id, ...admission.value, digits: digits ?? undefined };
         await apiRequest('POST /nodes/requests/:id/approve', input);
       }}
     >
@@ -196,7 +195,7 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
     key: 'labels',
     isLong: true,
     title: 'Labels',
-    tooltip: 'User-defined labels, set with muster nodes label.',
+    tooltip: 'User-defined labels. To edit them, open the node.',
     isHiddenByDefault: true,
   },
   {

@@ -2,7 +2,7 @@
 import { useSignal } from '@preact/signals';
 import type { NodeView } from '../../../src/client/client.ts';
 import { type UpgradeOutcome, upgradeNodes } from '../../../src/client/rolling-upgrade.ts';
-import { request } from '../../api/api.ts';
+import { forwardRequest, request } from '../../api/api.ts';
 import { Confirm, Dialog } from '../../components/dialog.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { sanitise } from '../../model/format.ts';
@@ -45,7 +45,7 @@ export function UpgradeNodes({ onClose }: { readonly onClose: () => void }) {
       onClose={() => (outcomes.value === null ? onClose() : undefined)}
       onConfirm={async () => {
         outcomes.value = await upgradeNodes(
-          { request: (route, ...[input]) => request(route, input) },
+          { request: (route, ...[input]) => forwardRequest(route, input) },
           await allNodes(),
           (name) => (current.value = name),
         );

@@ -1,9 +1,12 @@
 /** The form that plans and deploys a pasted Compose file, or edits a project. */
 
-import { signal, useSignal } from '@preact/signals';
-import { useEffect } from 'preact/hooks';
+import { useSignal } from '@preact/signals';
+import { useEffect, useMemo } from 'preact/hooks';
+import { hiddenValue } from '../../../src/apps/compose/model/masked-env.ts';
 import { type ApiError, toApiError } from '../../api/api.ts';
+import { type Draft, draftOf, useDraft } from '../../api/drafts.ts';
 import { isAdmin } from '../../api/identity.ts';
+import { useLive } from '../../api/live.ts';
 import { navigate, query } from '../../api/location.ts';
 import {
   composePathOf,
@@ -26,6 +29,7 @@ import {
   Form,
   TextField,
 } from '../../components/form.tsx';
+import { OutdatedDraft } from '../../components/outdated-draft.tsx';
 import { Summary } from '../../components/summary.tsx';
 import { sanitise } from '../../model/format.ts';
 import { type GatewayForm, unsetGatewayForm } from '../../model/gateway-form.ts';
@@ -57,17 +61,8 @@ const emptyProject: ProjectForm = {
   allowed: [],
 };
 
-/** The form's values survive navigation until the project is deployed. They may contain passwords. */
-const draft = signal(emptyProject);
-const gatewayDraft = signal(unsetGatewayForm);
-let unedited = emptyProject;
-
-const isEdited = () =>
-  gatewayDraft.value !== unsetGatewayForm ||
-  JSON.stringify({ ...draft.value, pull: false }) !== JSON.stringify(unedited);
-
-function set(change: Partial<ProjectForm>): void {
-  draft.value = { ...draft.value, ...change };
+interface EditorProps {
+  readonly draft: Draft<ProjectForm>;
 }
 
 /** A plan with the input from which it was made. */
@@ -76,54 +71,52 @@ interface Checked extends PlannedProject {
   readonly gateway: GatewayForm;
 }
 
-function resetDraft(values: Partial<ProjectForm> = {}): void {
-  unedited = { ...emptyProject, ...values };
-  draft.value = unedited;
-  gatewayDraft.value = unsetGatewayForm;
-}
-
 /** Edits a project, or a new one if `name` is null. `pull` in the query selects newer images. */
 export function ProjectEditor({ name }: { readonly name: string | null }) {
-  const pull = query.value.has('pull');
-  const isLoaded = useSignal(false);
-  const error = useSignal<ApiError | null>(null);
-  useEffect(() => {
-    let isCurrent = true;
-    const load = async (id: string) => {
-      const values = await storedForm(id).catch((thrown: unknown) => {
-        error.value = toApiError(thrown);
-      });
-      // Only a project whose files the cluster lacks gets an empty editor.
-      if (!isCurrent || (!values && error.value?.code !== 'NOT_FOUND')) return;
-      // Unsaved edits keep their revision, so the plan reports a deployment that they would revert.
-      if (draft.value.stored?.name !== id || !isEdited()) resetDraft({ ...values, name: id });
-      set({ pull });
-      isLoaded.value = true;
-    };
-    [isLoaded.value, error.value] = [name === null, null];
-    if (name !== null) void load(name);
-    else if (draft.value.stored) resetDraft();
-    return () => {
-      isCurrent = false;
-    };
-  }, [name, pull, isLoaded, error]);
+  if (name === null) return <DeployForm draft={draftOf('project ', emptyProject)} id="" />;
+  return <StoredProject key={name} name={name} />;
+}
+
+function StoredProject({ name }: { readonly name: string }) {
+  const { data, error } = useLive(`project source ${name}`, () => storedForm(name));
+  // Only a project whose files the cluster lacks gets an empty editor.
+  const stored = error.value?.code === 'NOT_FOUND' ? {} : data.value;
   return (
     <>
       <ErrorMessage error={error.value} />
-      {isLoaded.value ? <DeployForm key={name} /> : !error.value && <Loading />}
+      {stored ? (
+        <FollowingForm current={{ ...emptyProject, ...stored, name }} />
+      ) : (
+        !error.value && <Loading />
+      )}
     </>
   );
 }
 
+function FollowingForm({ current }: { readonly current: ProjectForm }) {
+  // Unsaved edits keep their revision, so the plan reports a deployment that they would revert.
+  const draft = useDraft(`project ${current.name}`, current, (_base, edited) => edited);
+  return <DeployForm draft={draft} id={current.name} />;
+}
+
 /** Deploys only the input whose plan is on the screen. After any change, the form plans again. */
-function DeployForm() {
+function DeployForm({ draft, id }: EditorProps & { readonly id: string }) {
   const checked = useSignal<Checked | null>(null);
   const dropsLosses = useSignal(false);
-  const form = draft.value;
-  const gateway = gatewayDraft.value;
+  const gatewayDraft = draftOf(`project gateway ${id}`, unsetGatewayForm);
+  const wantsPull = query.value.has('pull');
+  const pull = useSignal(wantsPull);
+  useEffect(() => void (pull.value = wantsPull), [wantsPull]);
+  const { set, values } = draft;
+  const form = useMemo(() => ({ ...values.value, pull: pull.value }), [values.value, pull.value]);
+  const gateway = gatewayDraft.values.value;
   const last = checked.value;
   const isCurrent = last?.form === form && last.gateway === gateway;
   const isDeployable = isCurrent && last.plan.verdict === 'deployable';
+  const discard = () => {
+    draft.discard();
+    gatewayDraft.discard();
+  };
   const submit = async () => {
     if (!isDeployable) {
       dropsLosses.value = false;
@@ -133,11 +126,11 @@ function DeployForm() {
     // After a failure, the form plans again.
     const { name } = await last.deploy().finally(() => (checked.value = null));
     navigate(`/projects/${name}`);
-    resetDraft();
+    discard();
   };
   const cancel = () => {
     navigate(form.stored ? location.pathname : '/projects');
-    if (form.stored) resetDraft();
+    if (form.stored) discard();
   };
   const losses = isDeployable ? last.plan.losses : [];
   return (
@@ -148,20 +141,21 @@ function DeployForm() {
       onCancel={cancel}
       onSubmit={submit}
     >
+      <OutdatedDraft draft={draft} noun="project" />
       <div class="editor-columns">
         <div>
           {form.stored ? null : (
             <TextField
               label="Project name"
               name="name"
-              value={bindField(draft, 'name')}
+              value={bindField(values, 'name')}
               hint="Lower-case letters, digits, “-” and “_”. The name of an existing project updates that project."
             />
           )}
           <CodeEditor
             label="Compose file"
             name={composePathOf(form)}
-            value={bindField(draft, 'compose')}
+            value={bindField(values, 'compose')}
             hint={
               form.stored?.directory === undefined
                 ? 'The services need ready-made images, because the console uploads no build context.'
@@ -174,29 +168,30 @@ function DeployForm() {
             label="Variables (.env)"
             name={pastedFiles.variables}
             class="source"
-            value={bindField(draft, 'variables')}
+            value={bindField(values, 'variables')}
             required={false}
             rows={rowsFor(form.variables)}
             placeholder="NAME=value"
+            hint={hintFor(form, pastedFiles.variables)}
           />
-          <StoredValues form={form} />
-          <OtherFiles files={form.files} />
+          <StoredValues draft={draft} />
+          <OtherFiles draft={draft} />
           {form.stored && (
             <Checkbox
               label="Pull newer images"
               isOn={form.pull}
-              onChange={(pull) => set({ pull })}
+              onChange={(isOn) => (pull.value = isOn)}
             />
           )}
           <details class="more">
             <Summary>Sign-in and domains</Summary>
-            <GatewayFields draft={gatewayDraft} isOptional />
+            <GatewayFields draft={gatewayDraft.values} isOptional />
             <small class="muted">
               A field that is not set takes its value from x-muster in the file, or else from the
               last deployment. By default, a service requires no sign-in.
             </small>
           </details>
-          <AdvancedOptions form={form} />
+          <AdvancedOptions draft={draft} />
         </div>
       </div>
       <Approvals
@@ -216,26 +211,50 @@ function DeployForm() {
 
 const rowsFor = (text: string) => Math.min(12, Math.max(3, text.split('\n').length));
 
-const entry = (key: 'texts' | 'environment', name: string): FieldValue => ({
+/** Explains an environment file that holds a secret. */
+function hintFor({ stored }: ProjectForm, name: string): string | undefined {
+  if (stored?.masked_files?.[name] !== undefined)
+    return `A line with ${hiddenValue} keeps its secret value unless you replace it.`;
+  return stored?.withheld?.files?.includes(name)
+    ? 'The file holds a secret, so it cannot be shown. Text that you enter replaces the whole file.'
+    : undefined;
+}
+
+const entry = (
+  { values, set }: Draft<ProjectForm>,
+  key: 'texts' | 'environment',
+  name: string,
+): FieldValue => ({
   get value() {
-    return draft.value[key][name] ?? '';
+    return values.value[key][name] ?? '';
   },
   set value(text) {
-    set({ [key]: { ...draft.value[key], [name]: text } });
+    set({ [key]: { ...values.value[key], [name]: text } });
   },
 });
 
 /** The other files and the shell variables of the last deployment. */
-function StoredValues({ form: { texts, environment, stored } }: { readonly form: ProjectForm }) {
-  const withheld = Object.values(stored?.withheld ?? {}).flat();
+function StoredValues({ draft }: EditorProps) {
+  const form = draft.values.value;
+  const { texts, environment, stored } = form;
+  const withheld = Object.values(stored?.withheld ?? {})
+    .flat()
+    .filter((name) => stored?.masked_files?.[name] === undefined);
   return (
     <>
       {Object.entries(texts).map(([name, text]) => {
-        const field = { name, label: sanitise(name), value: entry('texts', name) };
+        const field = { name, label: sanitise(name), value: entry(draft, 'texts', name) };
         return /\.ya?ml$/.test(name) ? (
           <CodeEditor key={name} {...field} />
         ) : (
-          <TextField key={name} class="source" required={false} rows={rowsFor(text)} {...field} />
+          <TextField
+            key={name}
+            class="source"
+            required={false}
+            rows={rowsFor(text)}
+            hint={hintFor(form, name)}
+            {...field}
+          />
         );
       })}
       {Object.keys(environment).map((name) => (
@@ -243,7 +262,7 @@ function StoredValues({ form: { texts, environment, stored } }: { readonly form:
           key={name}
           label={`Shell variable ${sanitise(name)}`}
           required={false}
-          value={entry('environment', name)}
+          value={entry(draft, 'environment', name)}
         />
       ))}
       {withheld.length === 0 ? null : (
@@ -256,17 +275,19 @@ function StoredValues({ form: { texts, environment, stored } }: { readonly form:
   );
 }
 
-function OtherFiles({ files }: { readonly files: readonly File[] }) {
+function OtherFiles({ draft }: EditorProps) {
+  const { set, values } = draft;
+  const { files } = values.value;
   const problem = useSignal<ApiError | null>(null);
   const add = async (selected: readonly File[]) => {
     problem.value = null;
     for (const file of selected) {
       // These have fields, which would otherwise replace them unnoticed.
-      if (file.name === composePathOf(draft.value)) set({ compose: await textOf(file) });
+      if (file.name === composePathOf(values.value)) set({ compose: await textOf(file) });
       else if (file.name === pastedFiles.variables) set({ variables: await textOf(file) });
-      else if (Object.hasOwn(draft.value.texts, file.name))
-        entry('texts', file.name).value = await textOf(file);
-      else set({ files: [...draft.value.files.filter(({ name }) => name !== file.name), file] });
+      else if (Object.hasOwn(values.value.texts, file.name))
+        entry(draft, 'texts', file.name).value = await textOf(file);
+      else set({ files: [...values.value.files.filter(({ name }) => name !== file.name), file] });
     }
   };
   return (
@@ -319,7 +340,8 @@ const switches = [
   ['copy', 'Keep relative bind mounts in volumes'],
 ] as const;
 
-function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
+function AdvancedOptions({ draft: { set, values } }: EditorProps) {
+  const form = values.value;
   const { value: isOpen } = useSignal(
     form.allowUntrusted ||
       form.isolation === 'sandbox' ||
@@ -334,14 +356,14 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
       <TextField
         label="Directory on the node"
         name={isAdmin() ? 'node_directory' : 'directory'}
-        value={bindField(draft, isAdmin() ? 'nodeDirectory' : 'directory')}
+        value={bindField(values, isAdmin() ? 'nodeDirectory' : 'directory')}
         required={false}
         hint={`The absolute path to which relative bind mounts, such as ./data, refer. ${isAdmin() ? 'Without it, those of a new project' : 'Unless the node shares it, they'} become empty volumes.`}
       />
       {advancedFields.map(([name, label, hint]) => (
         <TextField
           key={name}
-          value={bindField(draft, name)}
+          value={bindField(values, name)}
           required={false}
           name={name}
           label={label}

@@ -1,6 +1,7 @@
 /** The plan of a Compose deployment: its services, problems, missing permissions and notes. */
 
 import { useEffect, useRef } from 'preact/hooks';
+import { unnamedDirectory } from '../../../src/apps/compose/model/loader/paths.ts';
 import { describeGatewaySettings } from '../../../src/apps/gateway/model/access-text.ts';
 import type { ProjectPlanView } from '../../../src/client/client.ts';
 import { pastedFiles } from '../../api/projects.ts';
@@ -156,7 +157,8 @@ function Diagnostics({
             )}{' '}
             <code class="muted">{sanitise(key)}</code>
             <div>
-              <Message text={message} />
+              <Message text={message.replaceAll(` ${unnamedDirectory}/`, ' ./')} />
+              {/^the file .* does not exist/.test(message) && '. Add it under “Other files”.'}
             </div>
           </li>
         );

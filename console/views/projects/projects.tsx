@@ -122,7 +122,8 @@ function ProjectList() {
         example="state:failing services:db"
         columns={columns}
         view={view}
-        {...shown}
+        problem={shown.problem}
+        allRows={async () => shown.rows}
       />
       {shown.rows.length === 0 ? (
         <Empty title="No projects match the filter" />

@@ -1,8 +1,11 @@
 /** The form fields for a service's gateway settings, and the form that changes them. */
-import { type Signal, useSignal } from '@preact/signals';
+
+import type { Signal } from '@preact/signals';
 import type { ServiceView } from '../../../src/client/client.ts';
 import { unwrapForm } from '../../api/api.ts';
+import { useDraft } from '../../api/drafts.ts';
 import { bindField, SelectField, TextField } from '../../components/form.tsx';
+import { OutdatedDraft } from '../../components/outdated-draft.tsx';
 import { type GatewayForm, gatewayFormOf, gatewaySettingsOf } from '../../model/gateway-form.ts';
 import { PlannedForm, planUpdate } from './changes.tsx';
 
@@ -86,11 +89,17 @@ export function GatewaySettingsForm({
   readonly service: ServiceView;
   readonly onChanged: () => void;
 }) {
-  const draft = useSignal(gatewayFormOf(service));
+  const edits = useDraft(`gateway ${service.name}`, gatewayFormOf(service));
+  const draft = edits.values;
+  const onApplied = () => {
+    edits.markSaved();
+    onChanged();
+  };
   const plan = () =>
     planUpdate({ id: service.name, ...unwrapForm(gatewaySettingsOf(draft.value)).value });
   return (
-    <PlannedForm values={draft.value} makePlan={plan} onApplied={onChanged}>
+    <PlannedForm values={draft.value} makePlan={plan} onApplied={onApplied}>
+      <OutdatedDraft draft={edits} noun="service" />
       <GatewayFields draft={draft} />
     </PlannedForm>
   );

@@ -59,10 +59,12 @@ function Grants({ kind, name, mayGrant, onClose }: Props & { readonly onClose: (
   );
   const grant = async () => {
     const owner = needsOwner && chown.value.trim();
+    const typed = grantee.value.trim();
     const change = await request('POST /grants', {
       kind,
       name,
-      grantee: grantee.value.trim(),
+      // The console shows users without their prefix.
+      grantee: typed.includes(':') ? typed : `user:${typed}`,
       access: access.value,
       ...(owner && { chown: owner }),
     });
@@ -109,7 +111,12 @@ function Grants({ kind, name, mayGrant, onClose }: Props & { readonly onClose: (
       <p class="muted">Revoking a grant stops the grantee’s work that relies on it.</p>
       {mayGrant && (
         <Form action="Grant" cancel="Close" onCancel={onClose} onSubmit={grant}>
-          <TextField label="Grantee" name="grantee" value={grantee} hint="user:NAME or key:NAME" />
+          <TextField
+            label="Grantee"
+            name="grantee"
+            value={grantee}
+            hint="The name of a user, or key:NAME"
+          />
           <SelectField label="Access" value={access} options={options} />
           {needsOwner && (
             <TextField

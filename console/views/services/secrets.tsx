@@ -8,10 +8,10 @@ import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { Confirm, DialogButton, RemoveButton } from '../../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
-import { TextField } from '../../components/form.tsx';
+import { Checkbox, TextField } from '../../components/form.tsx';
 import { useLossConsent } from '../../components/loss-consent.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { ownerName } from '../../model/format.ts';
+import { ownerName, sanitise, timestamp } from '../../model/format.ts';
 import { GrantsButton } from './grants.tsx';
 
 const usedBy = {
@@ -40,6 +40,7 @@ export function Secrets() {
         columns={[
           { title: 'Name', cell: ({ name }) => name },
           usedBy,
+          { title: 'Changed', cell: ({ changed_at: at }) => timestamp(at, Date.now()) },
           { title: 'Owner', cell: ({ owner }) => ownerName(owner) },
         ]}
         actions={({ name, owner }) => (
@@ -70,20 +71,44 @@ function NewSecret({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const value = useSignal('');
   const loss = useLossConsent(name.value);
+  const existing = useEndpoint('GET /secrets').data.value?.find((it) => it.name === name.value);
+  const toReplace = useSignal<string | null>(null);
+  const replaces = toReplace.value === name.value;
   return (
     <Confirm
       title="Set secret"
       action="Save"
       cancel="Cancel"
+      isLocked={existing !== undefined && !replaces}
       onClose={onClose}
       onConfirm={() =>
         loss.send((consent) =>
-          request('POST /secrets', { name: name.value, value: value.value, ...consent }),
+          request('POST /secrets', {
+            name: name.value,
+            value: value.value,
+            create_only: !replaces,
+            ...consent,
+          }),
         )
       }
     >
       <TextField label="Name" name="name" value={name} hint="e.g. DB_PASSWORD" />
       <ValueField value={value} />
+      {existing && (
+        <div class="notice warning-edge">
+          <p>
+            This secret exists
+            {existing.used_by.length > 0 &&
+              `, and is used by ${sanitise(existing.used_by.join(', '))}`}
+            . Its present value cannot be recovered.
+          </p>
+          <Checkbox
+            label="Replace the secret"
+            isOn={replaces}
+            onChange={(isOn) => (toReplace.value = isOn ? name.value : null)}
+          />
+        </div>
+      )}
       {loss.checkbox}
     </Confirm>
   );

@@ -1,7 +1,9 @@
 /** The form that edits the image, command, variables, mounts and ports of a service. */
+
 import { type Signal, useSignal } from '@preact/signals';
 import type { ServiceView, TaskSpec } from '../../../src/client/client.ts';
 import { unwrapForm } from '../../api/api.ts';
+import { useDraft } from '../../api/drafts.ts';
 import { navigate, query, search } from '../../api/location.ts';
 import {
   bindField,
@@ -10,6 +12,7 @@ import {
   SelectField,
   TextField,
 } from '../../components/form.tsx';
+import { OutdatedDraft } from '../../components/outdated-draft.tsx';
 import { type EditForm, editFormOf, type PortRow, updateOf } from '../../model/service-edit.ts';
 import { PlannedForm, planUpdate } from './changes.tsx';
 
@@ -28,9 +31,10 @@ export function ServiceEditor({
   readonly service: ServiceView;
   readonly onChanged: () => void;
 }) {
-  // The view's spec is a read-only TaskSpec. Edits are relative to its value when the form was opened.
-  const { value: spec } = useSignal(service.spec as TaskSpec);
-  const draft = useSignal(editFormOf(spec));
+  // The view's spec is a read-only TaskSpec.
+  const spec = service.spec as TaskSpec;
+  const edits = useDraft(`service ${service.name}`, editFormOf(spec));
+  const draft = edits.values;
   const pull = useSignal(query.value.has('pull'));
   const changesStorage = useSignal(false);
   const plan = () =>
@@ -41,6 +45,7 @@ export function ServiceEditor({
       allow: changesStorage.value ? ['storage-change'] : [],
     });
   const showHistory = () => {
+    edits.markSaved();
     onChanged();
     navigate(location.pathname + search({ tab: 'history', pull: null }));
   };
@@ -50,10 +55,11 @@ export function ServiceEditor({
       makePlan={plan}
       onApplied={showHistory}
     >
+      <OutdatedDraft draft={edits} noun="service" />
       {service.project === null ? null : (
         <p class="notice">
           The next deployment of the project undoes edits that are made here, but not a pull. To
-          keep them, <a href={`/projects/_new?name=${service.project}`}>edit its Compose file</a>.
+          keep them, <a href={`/projects/${service.project}?tab=edit`}>edit its Compose file</a>.
         </p>
       )}
       {spec.image === undefined ? null : (

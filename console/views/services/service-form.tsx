@@ -2,6 +2,7 @@
 
 import { signal } from '@preact/signals';
 import { request, unwrapForm } from '../../api/api.ts';
+import { draftOf } from '../../api/drafts.ts';
 import { navigate } from '../../api/location.ts';
 import { CopyText } from '../../components/copy.tsx';
 import { bindField, TextField } from '../../components/form.tsx';
@@ -13,13 +14,9 @@ import { AllowUntrusted } from '../nodes/node-trust.tsx';
 import { type PlannedChange, PlannedForm } from './changes.tsx';
 import { GatewayFields } from './gateway-fields.tsx';
 
-/**
- * The form's values. They are module state so that they survive navigation until the service is
- * deployed.
- */
-const draft = signal(emptyService);
+const draft = draftOf('new service', emptyService).values;
 const allowUntrusted = signal(false);
-const gatewayDraft = signal(unsetGatewayForm);
+const gatewayDraft = draftOf('new gateway', unsetGatewayForm).values;
 const field = (key: keyof typeof emptyService) => bindField(draft, key);
 
 /** Optional fields: form key, API field name, label and hint. */
@@ -184,13 +181,7 @@ export function DeployPanel() {
         <h3>Resources</h3>
         <div class="grid">
           <OptionalFields fields={resourceFields} />
-          <TextField
-            label="Replicas"
-            name="replicas"
-            value={field('replicas')}
-            inputMode="decimal"
-            pattern="\d+"
-          />
+          <TextField label="Replicas" name="replicas" value={field('replicas')} numeric="whole" />
         </div>
         <AllowUntrusted
           isOn={allowUntrusted.value}

@@ -10,6 +10,7 @@ import { request } from '../../api/api.ts';
 import { identity, mayManage, maySubmit } from '../../api/identity.ts';
 import { closePanel } from '../../api/keyboard.ts';
 import { useEndpoint, useLive } from '../../api/live.ts';
+import { useJobPage } from '../../api/live-tables.ts';
 import { query, search } from '../../api/location.ts';
 import { useAction } from '../../api/use-action.ts';
 import { Dialog, DialogButton, RemoveButton } from '../../components/dialog.tsx';
@@ -155,7 +156,7 @@ const tabs = [
   ['change', 'Edit'],
   ['history', 'History'],
 ] as const;
-const ownerTabs: ReadonlySet<string> = new Set(['gateway', 'change', 'history']);
+const ownerTabs: ReadonlySet<string> = new Set(['requests', 'gateway', 'change', 'history']);
 
 type Replicas = NonNullable<ServiceView['tasks']>;
 
@@ -197,7 +198,7 @@ function Replicas({ tasks, hasShell }: { readonly tasks: Replicas; readonly hasS
 
 /** The log of one replica; by default, the newest. */
 export function ServiceLog({
-  service: { tasks = [], failure },
+  service: { name, tasks = [], failure, state },
 }: {
   readonly service: ServiceView;
 }) {
@@ -212,7 +213,7 @@ export function ServiceLog({
   ];
   const newestId = tasks.findLast(({ node }) => node !== null)?.id ?? failure?.task_id;
   const shownId = sources.find(({ id }) => id === selectedId.value)?.id ?? newestId;
-  if (!shownId) return <p class="muted">No running replicas.</p>;
+  if (!shownId) return <EarlierLog name={name} isStopped={state === 'stopped'} />;
   return (
     <>
       {sources.length < 2 && !failure?.task_id ? null : (
@@ -230,6 +231,21 @@ export function ServiceLog({
         </div>
       )}
       <TaskLog key={shownId} taskId={shownId} attempt={null} />
+    </>
+  );
+}
+
+/** The log of the last replica of a service that has none now. */
+function EarlierLog({ name, isStopped }: { readonly name: string; readonly isStopped: boolean }) {
+  const { data } = useJobPage({ kind: 'replica', name }, { page: 1, pageSize: 1 });
+  const last = data?.jobs.find(({ nodes }) => nodes.length > 0);
+  return (
+    <>
+      <p class="muted">
+        {isStopped ? 'The service is stopped.' : 'No running replicas.'}
+        {last && ' This is the log of its last replica.'}
+      </p>
+      {last && <TaskLog key={last.id} taskId={last.id} attempt={null} />}
     </>
   );
 }
@@ -316,7 +332,6 @@ function RollbackButton({
   );
 }
 
-const grantsPollMs = 15_000;
 const accessLogLimit = 50;
 
 /** The most recent requests across all gateways, as in `muster services logs --access`. */
@@ -357,8 +372,7 @@ function ServiceActions({
   readonly onChanged: () => void;
 }) {
   const { name, replicas, state } = service;
-  const grants =
-    useEndpoint('GET /grants', { kind: 'service', name }, grantsPollMs).data.value ?? [];
+  const grants = useEndpoint('GET /grants', { kind: 'service', name }).data.value ?? [];
   const isGranted = grants.some(
     (it) => it.grantee === identity.value?.actor && it.state === 'active' && it.access === 'write',
   );
@@ -387,7 +401,9 @@ function ServiceActions({
               {label}
             </button>
           ))}
-        {mayManage(service) && <RollbackButton id={name} onChanged={onChanged} />}
+        {mayManage(service) && Boolean(service.previous_versions?.length) && (
+          <RollbackButton id={name} onChanged={onChanged} />
+        )}
         <GrantsButton kind="service" name={name} mayGrant={mayManage(service)} />
         {mayManage(service) && (
           <RemoveButton
@@ -395,6 +411,13 @@ function ServiceActions({
             remove={() => request('DELETE /services/:id', { id: name }).then(closePanel)}
           >
             <p>This stops all replicas and deletes the service. This cannot be undone.</p>
+            {service.project !== null && (
+              <p class="notice warning-edge">
+                The service belongs to the project {service.project}, whose next deployment creates
+                it again. To remove it permanently,{' '}
+                <a href={`/projects/${service.project}?tab=edit`}>edit the Compose file</a>.
+              </p>
+            )}
           </RemoveButton>
         )}
       </div>

@@ -148,7 +148,8 @@ function ServiceList({ name }: { readonly name: string | undefined }) {
         example="state:failing name:web"
         columns={columns}
         view={view}
-        {...shown}
+        problem={shown.problem}
+        allRows={async () => shown.rows}
       />
       {shown.rows.length === 0 ? (
         <Empty title="No services match the filter" />

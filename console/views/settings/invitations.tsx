@@ -1,12 +1,22 @@
 /** The table of invitations, and the dialog that invites a user. */
+
 import { useSignal } from '@preact/signals';
-import type { ApiRole, InvitationView, JoinCodeView } from '../../../src/client/client.ts';
+import { useEffect } from 'preact/hooks';
+import type {
+  ApiRole,
+  InvitationView,
+  JoinCodeView,
+  OutputOf,
+} from '../../../src/client/client.ts';
 import { request, unwrapForm } from '../../api/api.ts';
+import { identity } from '../../api/identity.ts';
+import { useAction } from '../../api/use-action.ts';
 import { CopyText } from '../../components/copy.tsx';
 import { Confirm, ConfirmButton, Dialog } from '../../components/dialog.tsx';
-import { Empty } from '../../components/feedback.tsx';
+import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { RemovalButton } from '../../components/removal.tsx';
 import { Summary } from '../../components/summary.tsx';
 import { ago, sanitise, until } from '../../model/format.ts';
 import { JoinCommands } from '../nodes/invite.tsx';
@@ -37,28 +47,52 @@ export function InvitationTable(props: {
       columns={columns}
       rows={props.rows}
       keyOf={({ id }) => id}
-      actions={({ id, kind, used_from: usedFrom }) => (
-        <ConfirmButton
-          label="Revoke…"
-          class="dangerous"
-          title={`Revoke invitation ${id}?`}
-          action="Revoke"
-          onClosed={props.onChanged}
-          onConfirm={() =>
-            request(kind === 'user' ? 'DELETE /user-invitations/:id' : 'DELETE /join/codes/:id', {
-              id,
-              undo: usedFrom !== null,
-            })
-          }
-        >
-          <p>
-            {usedFrom === null
-              ? 'The invitation can no longer be used.'
-              : 'This also removes the node, the login or the user that the invitation created. If it set a password, the user loses that password and all logins and keys.'}
-          </p>
-        </ConfirmButton>
-      )}
+      actions={(row) => <Revoke invitation={row} onClosed={props.onChanged} />}
     />
+  );
+}
+
+function Revoke({
+  invitation: { id, kind, used_from: usedFrom },
+  onClosed,
+}: {
+  readonly invitation: InvitationView;
+  readonly onClosed: () => void;
+}) {
+  const path = kind === 'user' ? '/user-invitations/:id' : '/join/codes/:id';
+  if (usedFrom === null) {
+    return (
+      <ConfirmButton
+        label="Revoke…"
+        class="dangerous"
+        title={`Revoke invitation ${id}?`}
+        action="Revoke"
+        onClosed={onClosed}
+        onConfirm={() => request(`DELETE ${path}`, { id })}
+      >
+        <p>The invitation can no longer be used.</p>
+      </ConfirmButton>
+    );
+  }
+  return (
+    <RemovalButton
+      label="Undo…"
+      title={`Undo invitation ${id}, which was used from ${sanitise(usedFrom)}?`}
+      action="Undo"
+      onClosed={onClosed}
+      preview={(signal) => request(`GET ${path}/removal`, { id }, { signal })}
+      remove={(acceptance) =>
+        kind === 'user'
+          ? request('DELETE /user-invitations/:id', { id, undo: true })
+          : request('DELETE /join/codes/:id', { id, undo: true, ...acceptance })
+      }
+    >
+      <p>
+        {kind === 'user'
+          ? 'This removes the login or the user that the invitation created. If it set a password, the user loses that password and all logins and keys.'
+          : 'This removes the node that joined with the invitation from the cluster.'}
+      </p>
+    </RemovalButton>
   );
 }
 
@@ -125,8 +159,33 @@ export function InviteUser({
   );
 }
 
+/** An invitation has a link only until its user has a password. */
+function SigninLink() {
+  const link = useSignal<OutputOf<'POST /signin-links'> | null>(null);
+  const { error, run } = useAction();
+  useEffect(() => void run(async () => (link.value = await request('POST /signin-links', {}))), []);
+  if (link.value === null) return <LoadingOrError error={error} />;
+  return (
+    <>
+      <p>
+        To sign a browser in, open this link on the device. It works once, and expires{' '}
+        {until(link.value.expires_at, Date.now())}.
+      </p>
+      <CopyText text={link.value.url} />
+      <h3>For the command line</h3>
+    </>
+  );
+}
+
 function NewInvitation({ code }: { readonly code: JoinCodeView }) {
-  if (code.link === null) return <JoinCommands code={code} />;
+  if (code.link === null) {
+    return (
+      <>
+        {code.user === identity.value?.user && <SigninLink />}
+        <JoinCommands code={code} />
+      </>
+    );
+  }
   return (
     <>
       <p>

@@ -1,13 +1,17 @@
 /** The "API keys" tab of the Settings page. */
-import { useSignal } from '@preact/signals';
-import type { ApiRole, CreatedKeyView, KeyView } from '../../../src/client/client.ts';
+
+import { type Signal, useSignal } from '@preact/signals';
+import type { ApiRole, KeyView } from '../../../src/client/client.ts';
+import { type Scope, scopes } from '../../../src/domain/roles.ts';
 import { request } from '../../api/api.ts';
+import { identity } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { CopyText } from '../../components/copy.tsx';
-import { Confirm, ConfirmButton, Dialog, DialogButton } from '../../components/dialog.tsx';
+import { Confirm, Dialog, DialogButton } from '../../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
-import { SelectField, TextField } from '../../components/form.tsx';
+import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { RemovalButton } from '../../components/removal.tsx';
 import { calendarDate, count, sanitise, until } from '../../model/format.ts';
 import { RateLimitField } from './rate-limit-field.tsx';
 import { roleOptions } from './role-options.ts';
@@ -15,7 +19,7 @@ import { roleOptions } from './role-options.ts';
 const columns: readonly PlainColumn<KeyView>[] = [
   { title: 'Name', cell: ({ name }) => <b>{sanitise(name)}</b> },
   { title: 'Role', cell: ({ role }) => role },
-  { title: 'Scopes', cell: ({ scopes }) => scopes?.join(', ') ?? 'all' },
+  { title: 'Scopes', cell: (key) => key.scopes?.join(', ') ?? 'all' },
   {
     title: 'Acts as',
     cell: ({ acts_as: actsAs }) => (actsAs === null ? 'itself' : sanitise(actsAs)),
@@ -59,16 +63,16 @@ export function Keys() {
                 <SetRateLimit id={id} name={name} perMinute={perMinute} onClose={onClose} />
               )}
             </DialogButton>
-            <ConfirmButton
+            <RemovalButton
               label="Revoke…"
-              class="dangerous"
               title={`Revoke ${sanitise(name)}?`}
               action="Revoke"
               onClosed={refresh}
-              onConfirm={() => request('DELETE /keys/:id', { id })}
+              preview={(signal) => request('GET /keys/:id/removal', { id }, { signal })}
+              remove={() => request('DELETE /keys/:id', { id })}
             >
               <p>Requests with this key will be rejected immediately. This cannot be undone.</p>
-            </ConfirmButton>
+            </RemovalButton>
           </>
         )}
       />
@@ -115,23 +119,26 @@ const lifetimes = [
 ] as const;
 const principals = [
   ['itself', 'itself: has only its own work and its grants'],
-  ['caller', 'you: has your work, secrets and services'],
-  ['user', 'a user: has that user’s work, secrets and services'],
-] as const;
-/** The API's scopes, each with a description. */
-const scopes = [
-  ['tasks', 'tasks, their files and logs'],
-  ['nodes', 'nodes, GPUs, node metrics'],
-  ['cluster', 'status, events'],
-  ['metrics', 'Prometheus metrics'],
-  ['text', 'plain-text API for shell scripts'],
-  ['audit', 'audit log'],
+  ['caller', 'you: has your role, work, secrets and services'],
+  ['user', 'a user: has that user’s role, work, secrets and services'],
 ] as const;
 
-type Scope = (typeof scopes)[number][0];
+const scopeTexts: Readonly<Record<Scope, string>> = {
+  tasks: 'tasks, their files and logs',
+  services: 'services, projects, volumes and secrets',
+  memory: 'remote memory',
+  nodes: 'nodes, GPUs, node metrics',
+  cluster: 'status, events',
+  metrics: 'Prometheus metrics',
+  text: 'plain-text API for shell scripts',
+  audit: 'audit log',
+  gateway: 'services that require a sign-in',
+};
 
-/** The dialog that creates an API key and then shows it. */
+/** The dialog that creates an API key and then shows it. A key that acts as a user is a login. */
 function NewKey({ onClose }: { readonly onClose: () => void }) {
+  const ownName = identity.value?.user ?? null;
+  const users = useEndpoint('GET /users').data.value ?? [];
   const name = useSignal('');
   const user = useSignal('');
   const actsAs = useSignal<(typeof principals)[number][0]>('itself');
@@ -139,58 +146,84 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
   const lifetime = useSignal<(typeof lifetimes)[number][0]>('90');
   const selectedScopes = useSignal<readonly Scope[]>([]);
   const rateLimit = useSignal('');
-  const created = useSignal<CreatedKeyView | null>(null);
-  if (created.value !== null) {
+  const secret = useSignal<string | null>(null);
+  if (secret.value !== null) {
     return (
       <Dialog title={`API key ${sanitise(name.value)} created`} done="Done" onClose={onClose}>
         <p>Copy the key now and store it securely. It will not be shown again.</p>
-        <CopyText text={created.value.key} />
+        <CopyText text={secret.value} />
       </Dialog>
     );
   }
+  const userName = actsAs.value === 'caller' ? ownName : user.value;
+  const create = () =>
+    actsAs.value === 'itself'
+      ? request('POST /keys', {
+          name: name.value,
+          role: role.value,
+          requests_per_minute: perMinuteOf(rateLimit.value),
+          ...(selectedScopes.value.length > 0 && { scopes: selectedScopes.value }),
+          ...(lifetime.value !== '' && { expires_in_ms: Number(lifetime.value) * dayMs }),
+        })
+      : request('POST /logins', { user: userName ?? '', device: name.value });
   return (
     <Confirm
       title="Create API key"
       action="Create"
       cancel="Cancel"
-      onClose={() => (created.value === null ? onClose() : undefined)}
-      onConfirm={async () => {
-        const input = {
-          name: name.value,
-          role: role.value,
-          ...(actsAs.value === 'user' && { user: user.value }),
-          ...(actsAs.value === 'caller' && { personal: true }),
-          requests_per_minute: perMinuteOf(rateLimit.value),
-          ...(selectedScopes.value.length > 0 && { scopes: selectedScopes.value }),
-          ...(lifetime.value !== '' && { expires_in_ms: Number(lifetime.value) * dayMs }),
-        };
-        created.value = await request('POST /keys', input);
-      }}
+      onClose={() => (secret.value === null ? onClose() : undefined)}
+      onConfirm={async () => (secret.value = (await create()).key)}
     >
       <TextField label="Name" name="name" value={name} maxLength={64} hint="e.g. ci or grafana" />
-      <SelectField label="Role" value={role} options={roleOptions} />
-      <SelectField label="Acts as" value={actsAs} options={principals} />
-      {actsAs.value === 'user' ? (
-        <TextField label="User" name="user" value={user} maxLength={32} />
-      ) : null}
-      <fieldset class="field">
-        <legend>Scopes (select none to allow all)</legend>
-        {scopes.map(([scope, description]) => (
-          <label class="check" key={scope}>
-            <input
-              type="checkbox"
-              checked={selectedScopes.value.includes(scope)}
-              onChange={(event) => {
-                const others = selectedScopes.value.filter((other) => other !== scope);
-                selectedScopes.value = event.currentTarget.checked ? [...others, scope] : others;
-              }}
-            />{' '}
-            {scope} <span class="muted">{description}</span>
-          </label>
-        ))}
-      </fieldset>
-      <SelectField label="Expires" value={lifetime} options={lifetimes} />
-      <RateLimitField value={rateLimit} />
+      <SelectField
+        label="Acts as"
+        value={actsAs}
+        options={principals.filter(([kind]) => kind !== 'caller' || ownName !== null)}
+      />
+      {actsAs.value === 'user' && (
+        <SelectField
+          label="User"
+          name="user"
+          prompt="Select a user…"
+          value={user}
+          options={users.map((it) => [it.name, sanitise(it.name)] as const)}
+        />
+      )}
+      {actsAs.value === 'itself' ? (
+        <>
+          <SelectField label="Role" value={role} options={roleOptions} />
+          <Scopes selected={selectedScopes} />
+          <SelectField label="Expires" value={lifetime} options={lifetimes} />
+          <RateLimitField value={rateLimit} />
+        </>
+      ) : (
+        <p class="muted">
+          The key has all scopes, and is valid until you revoke it. It is listed as USER@NAME.
+        </p>
+      )}
     </Confirm>
+  );
+}
+
+function Scopes({ selected }: { readonly selected: Signal<readonly Scope[]> }) {
+  return (
+    <fieldset class="field">
+      <legend>Scopes (select none to allow all)</legend>
+      {scopes.map((scope) => (
+        <Checkbox
+          key={scope}
+          label={
+            <>
+              {scope} <span class="muted">{scopeTexts[scope]}</span>
+            </>
+          }
+          isOn={selected.value.includes(scope)}
+          onChange={(isOn) => {
+            const others = selected.value.filter((other) => other !== scope);
+            selected.value = isOn ? [...others, scope] : others;
+          }}
+        />
+      ))}
+    </fieldset>
   );
 }

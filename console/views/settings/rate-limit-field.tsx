@@ -9,7 +9,7 @@ export function RateLimitField({ value }: { readonly value: Signal<string> }) {
       name="requests_per_minute"
       value={value}
       required={false}
-      pattern="[0-9]*"
+      numeric="whole"
       hint="Further requests are rejected with HTTP 429. Leave empty for no limit."
     />
   );

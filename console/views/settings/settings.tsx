@@ -4,6 +4,7 @@ import { useSignal } from '@preact/signals';
 import { CircleX } from 'lucide-preact';
 import type { ComponentType } from 'preact';
 import type { AuditView } from '../../../src/client/client.ts';
+import { isAdmin } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
@@ -35,6 +36,8 @@ const tabs: readonly (readonly [key: string, label: string, part: ComponentType]
   ['audit', 'Audit log', AuditLog],
 ];
 
+const adminTabs: ReadonlySet<string> = new Set(['users', 'keys', 'join', 'audit']);
+
 /** Shows the settings tab that the URL names. */
 export function Settings({ part = 'account' }: { readonly part: string | undefined }) {
   const Tab = tabs.find(([key]) => key === part)?.[2];
@@ -44,11 +47,13 @@ export function Settings({ part = 'account' }: { readonly part: string | undefin
         <h1>Settings</h1>
       </div>
       <nav class="tabs wrap" aria-label="Settings">
-        {tabs.map(([key, label]) => (
-          <a key={key} href={`/settings/${key}`} aria-current={part === key}>
-            {label}
-          </a>
-        ))}
+        {tabs
+          .filter(([key]) => isAdmin() || !adminTabs.has(key))
+          .map(([key, label]) => (
+            <a key={key} href={`/settings/${key}`} aria-current={part === key}>
+              {label}
+            </a>
+          ))}
       </nav>
       {Tab === undefined ? <Empty title="Page not found" /> : <Tab key={part} />}
     </main>

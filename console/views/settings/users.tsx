@@ -3,16 +3,17 @@
 import { type Signal, useSignal } from '@preact/signals';
 import type { ApiRole, UserView } from '../../../src/client/client.ts';
 import { parseSize } from '../../../src/lib/size.ts';
-import { request } from '../../api/api.ts';
+import { request, unwrapForm } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { useAction } from '../../api/use-action.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.tsx';
-import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import { LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { RemovalButton } from '../../components/removal.tsx';
 import { State } from '../../components/state.tsx';
 import { sizeUnits, withUnit } from '../../model/amounts.ts';
 import { ago, calendarDate, count, sanitise } from '../../model/format.ts';
+import { parseField } from '../../model/task-form.ts';
 import { InvitationTable, InviteUser } from './invitations.tsx';
 import { RateLimitField } from './rate-limit-field.tsx';
 import { roleOptions } from './role-options.ts';
@@ -26,9 +27,7 @@ export function Users() {
     refresh();
     invitations.refresh();
   };
-  const { error, run } = useAction();
-  const setRole = ({ name }: UserView, role: ApiRole) =>
-    run(() => request('POST /users/:name/role', { name, role })).then(refresh);
+  const roleChange = useSignal<RoleChange | null>(null);
   if (data.value === null) return <LoadingOrError error={loadError.value} />;
   return (
     <section aria-label="Users">
@@ -44,11 +43,19 @@ export function Users() {
           {(onClose) => <NewUser onClose={onClose} />}
         </DialogButton>
       </div>
-      <ErrorMessage error={error} />
+      {roleChange.value && (
+        <ConfirmRole
+          {...roleChange.value}
+          onClose={() => {
+            roleChange.value = null;
+            refresh();
+          }}
+        />
+      )}
       <PlainTable
         empty={null}
         label="Users"
-        columns={columnsFor((user, role) => void setRole(user, role), refresh)}
+        columns={columnsFor((user, role) => (roleChange.value = { user, role }), refresh)}
         rows={data.value}
         keyOf={({ name }) => name}
         actions={(user) => (
@@ -65,6 +72,41 @@ export function Users() {
   );
 }
 
+interface RoleChange {
+  readonly user: UserView;
+  readonly role: ApiRole;
+}
+
+function ConfirmRole({
+  user,
+  role: chosen,
+  onClose,
+}: RoleChange & { readonly onClose: () => void }) {
+  const role = useSignal(chosen);
+  const name = sanitise(user.name);
+  return (
+    <Confirm
+      title={`Change the role of ${name}?`}
+      action="Change role"
+      onClose={onClose}
+      onConfirm={() => request('POST /users/:name/role', { name: user.name, role: role.value })}
+    >
+      <p>
+        {name} has the role {user.role}.
+      </p>
+      <SelectField label="New role" name="role" value={role} options={roleOptions} />
+      {role.value === 'admin' && user.role !== 'admin' && (
+        <p class="notice warning-edge">
+          An admin can read and change the work of all users, and is root on managed machines.
+        </p>
+      )}
+      {role.value !== 'admin' && user.role === 'admin' && (
+        <p class="notice warning-edge">Demoting an admin cancels their active tasks.</p>
+      )}
+    </Confirm>
+  );
+}
+
 function columnsFor(
   setRole: (user: UserView, role: ApiRole) => void,
   onClosed: () => void,
@@ -77,8 +119,11 @@ function columnsFor(
         <select
           aria-label={`Role of ${sanitise(user.name)}`}
           value={user.role}
-          // Every option of this select is a role.
-          onChange={(event) => setRole(user, event.currentTarget.value as ApiRole)}
+          onChange={({ currentTarget: select }) => {
+            // Every option of this select is a role.
+            setRole(user, select.value as ApiRole);
+            select.value = user.role;
+          }}
         >
           {roleOptions.map(([role]) => (
             <option key={role}>{role}</option>
@@ -179,21 +224,21 @@ function UserActions({
           </p>
         </ConfirmButton>
       )}
-      <ConfirmButton
+      <RemovalButton
         label="Remove…"
-        class="dangerous"
         title={`Remove ${displayName}?`}
         action="Remove user"
         name={displayName}
         onClosed={onClosed}
-        onConfirm={() => request('DELETE /users/:name', { name, work: work.value })}
+        preview={(signal) => request('GET /users/:name/removal', { name }, { signal })}
+        remove={() => request('DELETE /users/:name', { name, work: work.value })}
       >
         <p>
           The user’s sessions, sign-in links and API keys are revoked immediately. Their volumes and
           secrets remain. This cannot be undone.
         </p>
         <SelectField label="Active work" value={work} options={workOptions} />
-      </ConfirmButton>
+      </RemovalButton>
     </>
   );
 }
@@ -303,7 +348,9 @@ function SetLimits({
           weight: Number(weightText.value),
           max_running: limitOf(running),
           max_cpus: limitOf(cpus),
-          max_memory_bytes: limitOf(memory, parseSize),
+          max_memory_bytes: unwrapForm(
+            parseField('max_memory_bytes', () => limitOf(memory, parseSize)),
+          ).value,
           max_gpus: limitOf(gpus),
           requests_per_minute: limitOf(rateLimit),
           host_network: hasHostNetwork.value,
@@ -315,8 +362,7 @@ function SetLimits({
         label="Fair-share weight"
         name="weight"
         value={weightText}
-        inputMode="decimal"
-        pattern="[0-9]+([.][0-9]+)?"
+        numeric="decimal"
         hint="When the cluster is full, weight 2 gets twice the resources of weight 1."
       />
       <TextField
@@ -324,7 +370,7 @@ function SetLimits({
         name="max_running"
         value={running}
         required={false}
-        pattern="[0-9]*"
+        numeric="whole"
         hint="Leave a limit empty to remove it."
       />
       <TextField
@@ -332,7 +378,7 @@ function SetLimits({
         name="max_cpus"
         value={cpus}
         required={false}
-        pattern="[0-9]+([.][0-9]+)?"
+        numeric="decimal"
       />
       <TextField
         label="Max. memory"
@@ -341,7 +387,7 @@ function SetLimits({
         required={false}
         placeholder="32g"
       />
-      <TextField label="Max. GPUs" name="max_gpus" value={gpus} required={false} pattern="[0-9]*" />
+      <TextField label="Max. GPUs" name="max_gpus" value={gpus} required={false} numeric="whole" />
       <RateLimitField value={rateLimit} />
       <Checkbox
         label="Permit the host network, multi-node jobs and backups to servers. The user can then reach the loopback servers and Docker containers of nodes."

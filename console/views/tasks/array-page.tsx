@@ -12,6 +12,7 @@ import { commandText } from '../../../src/lib/command-text.ts';
 import { request } from '../../api/api.ts';
 import { mayManage } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
+import { navigate } from '../../api/location.ts';
 import { withProof } from '../../api/session-proof.ts';
 import { useAction } from '../../api/use-action.ts';
 import { ConfirmButton } from '../../components/dialog.tsx';
@@ -19,6 +20,7 @@ import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { Message } from '../../components/message.tsx';
 import { currentPage, Pages, pageSize } from '../../components/pages.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
+import { RemovalButton } from '../../components/removal.tsx';
 import { State, Verdict } from '../../components/state.tsx';
 import {
   ago,
@@ -31,6 +33,7 @@ import {
   sanitise,
 } from '../../model/format.ts';
 import { ArrayTimeline } from './array-timeline.tsx';
+import { editHref } from './submit-panel.tsx';
 import { FileList } from './task-files.tsx';
 
 /** The details of an array that has ended change only when its tasks are pruned. */
@@ -74,6 +77,36 @@ function Actions({ array, onChanged }: ArrayProps & { readonly onChanged: () => 
       )}
       {mayManage(array) && endedAt !== null && state !== 'completed' && array.failed === 0 && (
         <RetryButton array={array} onChanged={onChanged} />
+      )}
+      {mayManage(array) && (
+        <a class="button" href={editHref(id)}>
+          Edit and run…
+        </a>
+      )}
+      {mayManage(array) && array.running > 0 && (
+        <ConfirmButton
+          label="Restart…"
+          title={`Restart the running tasks of ${sanitise(array.name ?? id)}?`}
+          action="Restart tasks"
+          cancel="Keep running"
+          onClosed={onChanged}
+          onConfirm={() => request('POST /arrays/:id/restart', { id })}
+        >
+          <p>They are stopped and queued again, and lose the work that they have not saved.</p>
+        </ConfirmButton>
+      )}
+      {mayManage(array) && endedAt !== null && (
+        <RemovalButton
+          label="Delete…"
+          title={`Delete ${sanitise(array.name ?? id)}?`}
+          action="Delete"
+          preview={(signal) => request('GET /arrays/:id/removal', { id }, { signal })}
+          remove={(acceptance) =>
+            request('DELETE /arrays/:id', { id, ...acceptance }).then(() => navigate('/tasks'))
+          }
+        >
+          <p>This also deletes its tasks, with their logs and output files.</p>
+        </RemovalButton>
       )}
       {mayManage(array) && endedAt === null && (
         <ConfirmButton
@@ -246,29 +279,38 @@ function Failures({
         {mayManage(array) && <RetryButton array={array} onChanged={onChanged} />}
       </div>
       <ul class="plain">
-        {groups.map(({ reason, last_error: lastError, count: total, examples }) => (
-          <li key={examples[0]?.index}>
-            <b>{count(total)} ×</b>
-            <div>
-              {sanitise(reason)}
-              {lastError !== null && (
-                <>
-                  : <code>{escapeInvisible(lastError)}</code>
-                </>
-              )}
-              <div class="quick">
-                {examples.map(({ index, task_id: id }) => (
-                  <a key={id} href={`/tasks/${id}`}>
-                    #{index}
-                  </a>
-                ))}
-                {total > examples.length && (
-                  <span class="muted">and {count(total - examples.length)} more</span>
+        {groups.map(
+          ({
+            reason,
+            last_error: lastError,
+            count: total,
+            is_identical: isIdentical,
+            examples,
+          }) => (
+            <li key={examples[0]?.index}>
+              <b>{count(total)} ×</b>
+              <div>
+                {isIdentical ? '' : 'similar failures, for example: '}
+                {sanitise(reason)}
+                {lastError !== null && (
+                  <>
+                    : <code>{escapeInvisible(lastError)}</code>
+                  </>
                 )}
+                <div class="quick">
+                  {examples.map(({ index, task_id: id }) => (
+                    <a key={id} href={`/tasks/${id}`}>
+                      #{index}
+                    </a>
+                  ))}
+                  {total > examples.length && (
+                    <span class="muted">and {count(total - examples.length)} more</span>
+                  )}
+                </div>
               </div>
-            </div>
-          </li>
-        ))}
+            </li>
+          ),
+        )}
       </ul>
       {groups.length > 0 && others > 0 && (
         <p class="muted">{plural(others, 'further failure')} not shown.</p>

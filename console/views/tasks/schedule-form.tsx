@@ -1,11 +1,19 @@
-/** The dialog that creates a schedule. */
+/** The dialogs that create and edit a schedule. */
+
 import { useSignal } from '@preact/signals';
+import type { OutputOf, ScheduleView, TaskSpec } from '../../../src/client/client.ts';
+import { invalidField } from '../../../src/lib/errors.ts';
 import { request, unwrapForm } from '../../api/api.ts';
+import { useDraft } from '../../api/drafts.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { Confirm } from '../../components/dialog.tsx';
-import { bindField, Checkbox, SelectField, TextField } from '../../components/form.tsx';
+import { Dialog } from '../../components/dialog.tsx';
+import { LoadingOrError } from '../../components/feedback.tsx';
+import { bindField, Checkbox, Form, SelectField, TextField } from '../../components/form.tsx';
+import { OutdatedDraft } from '../../components/outdated-draft.tsx';
+import { isSame } from '../../model/drafts.ts';
 import { sanitise } from '../../model/format.ts';
-import { emptyForm, specOf, type TaskForm } from '../../model/task-form.ts';
+import { emptyForm, formOf, specOf, type TaskForm } from '../../model/task-form.ts';
+import { ConfirmLosses } from '../services/changes.tsx';
 
 const daily = '0 3 * * *';
 const frequencies = [
@@ -50,43 +58,112 @@ async function scheduleSpecOf(form: TaskForm, service: ProjectService | undefine
   return { ...(await request('GET /projects/:id/one-off', query)).spec, ...own };
 }
 
-export function ScheduleForm({ onClose }: { readonly onClose: () => void }) {
-  const form = useSignal(emptyForm);
-  const set = (change: Partial<TaskForm>) => (form.value = { ...form.value, ...change });
+type Definition = OutputOf<'GET /schedules/definitions'>[number];
+
+interface Closable {
+  readonly onClose: () => void;
+}
+
+/** `frequency` is one of `frequencies`, and empty if `cron` applies. */
+function valuesOf(definition?: Definition) {
+  const { cron = daily, zone = Intl.DateTimeFormat().resolvedOptions().timeZone } =
+    definition ?? {};
+  return {
+    // The two types differ only in being readonly.
+    ...(definition ? formOf(definition.spec as TaskSpec) : emptyForm),
+    service: '',
+    frequency: frequencies.some(([known]) => known === cron) ? cron : '',
+    cron,
+    zone,
+  };
+}
+
+export function CreateSchedule({ onClose }: Closable) {
+  return (
+    <Dialog title="Create schedule" onClose={onClose}>
+      <ScheduleForm onClose={onClose} />
+    </Dialog>
+  );
+}
+
+export function EditSchedule({
+  schedule,
+  onClose,
+}: Closable & { readonly schedule: ScheduleView }) {
+  const { data, error } = useEndpoint('GET /schedules/definitions');
+  const definition = data.value?.find(({ id }) => id === schedule.id);
+  return (
+    <Dialog
+      title={`Edit ${sanitise(schedule.name ?? schedule.id)}`}
+      {...(!definition && { done: 'Close' })}
+      onClose={onClose}
+    >
+      {definition && <ScheduleForm definition={definition} onClose={onClose} />}
+      {data.value === null && <LoadingOrError error={error.value} />}
+      {data.value && !definition && <p>The schedule was removed, or only its owner can edit it.</p>}
+    </Dialog>
+  );
+}
+
+/** @param definition The schedule to edit. Its settings that have no field are kept. */
+function ScheduleForm({ definition, onClose }: Closable & { readonly definition?: Definition }) {
+  const draft = useDraft(`schedule ${definition?.id ?? ''}`, valuesOf(definition));
+  const { values: form, set } = draft;
   const services = useOwnServices();
-  const selected = useSignal('');
-  const service = services.find(({ label }) => label === selected.value);
-  const frequency = useSignal<string>(daily);
-  const cron = useSignal(daily);
-  const zone = useSignal(Intl.DateTimeFormat().resolvedOptions().timeZone);
-  const create = async () => {
+  const service = services.find(({ label }) => label === form.value.service);
+  const usesService = service !== undefined || definition?.spec.copy_of !== undefined;
+  const losses = useSignal<readonly string[]>([]);
+  const dropsLosses = useSignal(false);
+  const save = async () => {
+    const { id: _id, ...kept } = definition ?? {};
+    const { frequency, cron, zone } = form.value;
     const schedule = {
-      spec: await scheduleSpecOf(form.value, service),
-      cron: frequency.value || cron.value.trim(),
-      zone: zone.value.trim(),
+      ...kept,
+      spec: definition
+        ? unwrapForm(specOf(form.value)).spec
+        : await scheduleSpecOf(form.value, service),
+      cron: frequency || cron.trim(),
+      zone: zone.trim(),
     };
     // The API replaces a schedule of the same name.
     const plan = await request('POST /schedules/plan', schedule);
-    if (plan.action === 'update')
-      unwrapForm({
-        ok: false,
-        field: 'name',
-        problem: 'a schedule with this name exists; choose another name, or remove it first',
+    if (plan.action !== 'create' && !definition)
+      throw invalidField('name', {
+        details: 'a schedule with this name exists; choose another name, or edit that one',
       });
-    await request('POST /schedules', { ...schedule, plan_id: plan.plan_id });
+    if (plan.losses.length > 0 && !(dropsLosses.value && isSame(plan.losses, losses.value))) {
+      [losses.value, dropsLosses.value] = [plan.losses, false];
+      return;
+    }
+    await request('POST /schedules', {
+      ...schedule,
+      plan_id: plan.plan_id,
+      confirmed_losses: plan.losses,
+    });
+    draft.discard();
+    onClose();
+  };
+  const cancel = () => {
+    draft.discard();
+    onClose();
   };
   return (
-    <Confirm title="Create schedule" action="Create" onClose={onClose} onConfirm={create}>
-      <TextField label="Name" name="name" value={bindField(form, 'name')} />
-      <SelectField
-        label="Run with"
-        value={selected}
-        options={[
-          ['', 'No service: an ordinary task'],
-          ...services.map(({ label }) => [label, sanitise(label)] as const),
-        ]}
-      />
-      {service && (
+    <Form action={definition ? 'Save' : 'Create'} cancel="Cancel" onCancel={cancel} onSubmit={save}>
+      <OutdatedDraft draft={draft} noun="schedule" />
+      {!definition && (
+        <>
+          <TextField label="Name" name="name" value={bindField(form, 'name')} />
+          <SelectField
+            label="Run with"
+            value={bindField(form, 'service')}
+            options={[
+              ['', 'No service: an ordinary task'],
+              ...services.map(({ label }) => [label, sanitise(label)] as const),
+            ]}
+          />
+        </>
+      )}
+      {usesService && (
         <p class="muted">
           Each run starts a new container with the image, variables, volumes and networks of the
           service.
@@ -97,14 +174,14 @@ export function ScheduleForm({ onClose }: { readonly onClose: () => void }) {
         name="command"
         rows={2}
         value={bindField(form, 'command')}
-        required={service !== undefined}
+        required={usesService}
       />
       <Checkbox
         label="Run in a shell (pipes, variables, &&)"
         isOn={form.value.isShell}
         onChange={(isShell) => set({ isShell })}
       />
-      {service ? (
+      {usesService ? (
         <TextField
           label="User (optional)"
           name="user"
@@ -132,7 +209,7 @@ export function ScheduleForm({ onClose }: { readonly onClose: () => void }) {
               name="packages"
               value={bindField(form, 'packages')}
               required={false}
-              placeholder="e.g. ffmpeg, pip:requests"
+              placeholder="e.g. jq, pip:tqdm"
             />
             <TextField
               label="Node"
@@ -144,16 +221,21 @@ export function ScheduleForm({ onClose }: { readonly onClose: () => void }) {
           </div>
         </>
       )}
-      <SelectField label="Frequency" value={frequency} options={frequencies} />
-      {frequency.value === '' && (
+      <SelectField label="Frequency" value={bindField(form, 'frequency')} options={frequencies} />
+      {form.value.frequency === '' && (
         <TextField
           label="Cron expression"
           name="cron"
-          value={cron}
+          value={bindField(form, 'cron')}
           hint="Minute, hour, day, month and weekday. 30 7 * * 1-5 is 07:30 from Monday to Friday."
         />
       )}
-      <TextField label="Time zone" name="zone" value={zone} />
-    </Confirm>
+      <TextField label="Time zone" name="zone" value={bindField(form, 'zone')} />
+      <ConfirmLosses
+        losses={losses.value}
+        isOn={dropsLosses.value}
+        onChange={(isOn) => (dropsLosses.value = isOn)}
+      />
+    </Form>
   );
 }

@@ -10,10 +10,10 @@ import { ConfirmButton, DialogButton } from '../../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
-import { dateAndTime, plural, sanitise, until } from '../../model/format.ts';
-import { ScheduleForm } from './schedule-form.tsx';
+import { ago, plural, sanitise, timeInZone, until } from '../../model/format.ts';
+import { CreateSchedule, EditSchedule } from './schedule-form.tsx';
 
-/** Lists the cron schedules, and creates, runs, pauses, resumes and removes them. */
+/** Lists the cron schedules, and creates, edits, runs, pauses, resumes and removes them. */
 export function Schedules() {
   const {
     data,
@@ -42,7 +42,7 @@ export function Schedules() {
         </span>
         {maySubmit() && (
           <DialogButton label="Create schedule…" class="primary" onClosed={refresh}>
-            {(onClose) => <ScheduleForm onClose={onClose} />}
+            {(onClose) => <CreateSchedule onClose={onClose} />}
           </DialogButton>
         )}
       </div>
@@ -61,11 +61,17 @@ export function Schedules() {
         columns={[
           {
             title: 'Schedule',
+            isLong: true,
             cell: (schedule) => (
-              <span title={commandText(schedule.command)}>
+              <>
                 {titleOf(schedule)}
                 {schedule.service && <span class="muted"> with {sanitise(schedule.service)}</span>}
-              </span>
+                {schedule.name !== null && schedule.name !== schedule.id && (
+                  <div>
+                    <code class="muted">{sanitise(commandText(schedule.command))}</code>
+                  </div>
+                )}
+              </>
             ),
           },
           {
@@ -78,23 +84,34 @@ export function Schedules() {
           },
           {
             title: 'Next run',
-            cell: ({ next_at: nextAt }) => (nextAt === null ? 'paused' : dateAndTime(nextAt)),
+            cell: ({ next_at: at, zone }) =>
+              at === null ? (
+                'paused'
+              ) : (
+                <>
+                  {timeInZone(at, zone)}
+                  <div class="muted">{until(at, Date.now())}</div>
+                </>
+              ),
           },
           {
             title: 'Last run',
-            cell: ({ last_task_id: taskId, last_state: state }) =>
-              taskId === null || state === null ? (
+            cell: ({ id, last_state: state, last_at: at }) =>
+              state === null ? (
                 'never'
               ) : (
-                <a href={`/tasks/${taskId}`}>
-                  <State state={state} />
-                </a>
+                <>
+                  <State state={state} /> {at && <span class="muted">{ago(at, Date.now())}</span>}
+                  <div>
+                    <a href={`/tasks?q=schedule:${id}`}>All runs</a>
+                  </div>
+                </>
               ),
           },
         ]}
         actions={(schedule) =>
           mayManage(schedule) && (
-            <Actions schedule={schedule} isBusy={isBusy} change={change} onRemoved={refresh} />
+            <Actions schedule={schedule} isBusy={isBusy} change={change} onChanged={refresh} />
           )
         }
       />
@@ -108,12 +125,12 @@ function Actions({
   schedule,
   isBusy,
   change,
-  onRemoved,
+  onChanged,
 }: {
   readonly schedule: ScheduleView;
   readonly isBusy: boolean;
   readonly change: Change;
-  readonly onRemoved: () => void;
+  readonly onChanged: () => void;
 }) {
   const isPaused = schedule.is_paused;
   return (
@@ -130,12 +147,15 @@ function Actions({
       >
         {isPaused ? 'Resume' : 'Pause'}
       </button>
+      <DialogButton label="Edit…" onClosed={onChanged}>
+        {(onClose) => <EditSchedule schedule={schedule} onClose={onClose} />}
+      </DialogButton>
       <ConfirmButton
         label="Remove…"
         class="dangerous"
         title={`Remove the schedule ${titleOf(schedule)}?`}
         action="Remove"
-        onConfirm={() => request('DELETE /schedules/:id', { id: schedule.id }).then(onRemoved)}
+        onConfirm={() => request('DELETE /schedules/:id', { id: schedule.id }).then(onChanged)}
       >
         <p>The schedule starts no more runs. A run that has already started continues.</p>
       </ConfirmButton>

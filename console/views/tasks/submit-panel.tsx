@@ -1,16 +1,22 @@
 /** The form that submits a task or a job array. */
 
-import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
-import type { TaskSpec, TaskView } from '../../../src/client/client.ts';
-import { call, request, unwrapForm } from '../../api/api.ts';
-import { type InputFile, upload } from '../../api/files.ts';
+import { isArrayId } from '../../../src/lib/ids.ts';
+import { type Draft, draftOf } from '../../api/drafts.ts';
 import { identity, maySubmit } from '../../api/identity.ts';
 import { closePanel } from '../../api/keyboard.ts';
 import { useEndpoint } from '../../api/live.ts';
-import { navigate } from '../../api/location.ts';
+import { listSearch, navigate, query } from '../../api/location.ts';
 import { areNotificationsOn, canNotify, toggleNotifications } from '../../api/notifications.ts';
 import {
+  emptyDraft,
+  loadOriginal,
+  type Original,
+  submitDraft,
+  type TaskDraft,
+} from '../../api/task-draft.ts';
+import {
+  bindField,
   Checkbox,
   Field,
   type FieldValue,
@@ -19,10 +25,10 @@ import {
   SelectField,
   TextField,
 } from '../../components/form.tsx';
+import { Loaded } from '../../components/loaded.tsx';
 import { Panel } from '../../components/panel.tsx';
 import { Summary } from '../../components/summary.tsx';
 import { sanitise } from '../../model/format.ts';
-import { elementsOf, emptyForm, formOf, specOf, type TaskForm } from '../../model/task-form.ts';
 import { useNodesNamed } from '../nodes/node-list.ts';
 import { AllowUntrusted } from '../nodes/node-trust.tsx';
 import { arrayHref } from './task-columns.tsx';
@@ -34,7 +40,7 @@ import { arrayHref } from './task-columns.tsx';
 const fields = [
   ['name', 'name', 'Name', 'optional'],
   ['image', 'image', 'Container image', 'none'],
-  ['packages', 'packages', 'Packages', 'e.g. ffmpeg, pip:requests'],
+  ['packages', 'packages', 'Packages', 'e.g. jq, pip:tqdm'],
   ['node', 'node', 'Node', 'any'],
   ['times', 'array', 'Number of tasks', '1'],
   ['cpus', 'cpus', 'CPUs', '1'],
@@ -71,65 +77,18 @@ const placements = [
   ['spread', 'spread'],
 ] as const;
 
-/**
- * Creates a draft with a fresh idempotency key, so that submitting it twice creates only one task.
- */
-const draftOf = (form: TaskForm, files: readonly File[] = []) => ({
-  form,
-  /** Selected files that have not been uploaded yet. */
-  files,
-  idempotencyKey: crypto.randomUUID(),
-});
-
-/** The draft is module state so that it survives navigation until it is submitted. */
-const draft = signal(draftOf(emptyForm));
-
-/** Opens the form, prefilled from an existing task's spec. */
-export function editAndRun(spec: NonNullable<TaskView['spec']>): void {
-  // The two types differ only in being readonly, and the clone is mutable.
-  draft.value = draftOf(formOf(structuredClone(spec) as TaskSpec));
-  navigate('/tasks/new');
-}
-
-function set(change: Partial<TaskForm>): void {
-  draft.value = draftOf({ ...draft.value.form, ...change }, draft.value.files);
-}
-
-/** Binds an input to one of the draft's text fields. */
-const field = (key: StringKeys<TaskForm>): FieldValue => ({
-  get value() {
-    return draft.value.form[key];
-  },
-  set value(text) {
-    set({ [key]: text });
-  },
-});
 type StringKeys<Form> = { [Key in keyof Form]: Form[Key] extends string ? Key : never }[keyof Form];
 
-/** Uploads the input files, submits the draft, and opens the new task or job array. */
-async function submit(): Promise<void> {
-  const { form, files, idempotencyKey } = draft.value;
-  const { spec } = unwrapForm(specOf(form));
-  const elements = unwrapForm(elementsOf(form)).value;
-  const inputs: InputFile[] = [...(form.extraSpec.inputs ?? [])];
-  for (const file of files) inputs.push(await upload(file));
-  const fullSpec = { ...spec, ...(inputs.length > 0 && { inputs }) };
-  let href: string;
-  if (elements === null) {
-    const task = await call<TaskView>('POST', '/tasks', { body: fullSpec, idempotencyKey });
-    href = `/tasks/${task.id}`;
-  } else {
-    const submission = { spec: fullSpec, ...elements, idempotency_key: idempotencyKey };
-    href = arrayHref((await request('POST /arrays', submission)).id);
-  }
-  draft.value = draftOf(emptyForm);
-  navigate(href);
+interface DraftProps {
+  readonly draft: Draft<TaskDraft>;
 }
 
-/** The panel with the submission form. */
+/** The URL of the form, filled in from a task or a job array. */
+export const editHref = (id: string): string => `/tasks/new${listSearch({ edit: id })}`;
+
+/** The panel with the submission form. `edit` in the query names the job that fills it in. */
 export function SubmitPanel() {
-  const { form, files } = draft.value;
-  const nodes = useNodesNamed(form.node)?.nodes ?? [];
+  const id = query.value.get('edit');
   if (identity.value !== null && !maySubmit()) {
     return (
       <Panel title="Submit task">
@@ -139,151 +98,192 @@ export function SubmitPanel() {
   }
   return (
     <Panel title="Submit task">
-      <Form action="Submit" cancel="Close" onCancel={closePanel} onSubmit={submit}>
-        <TextField
-          label="Command"
-          name="command"
-          value={field('command')}
-          required={false}
-          rows={3}
-          placeholder="e.g. python3 train.py --rate {}"
-        />
-        <Checkbox
-          label="Run in a shell (pipes, variables, &&)"
-          isOn={form.isShell}
-          onChange={(isShell) => set({ isShell })}
-        />
-        <Checkbox
-          label="Allow network access"
-          isOn={form.hasNetwork}
-          onChange={(hasNetwork) => set({ hasNetwork })}
-        />
-        <div class="grid pairs">
-          <TextField
-            label="Values for {}"
-            name="items"
-            value={field('values')}
-            required={false}
-            rows={2}
-            hint="One per line. Each gets its own task."
-          />
-          <Mounts />
-          <Files form={form} files={files} />
-          <TextField
-            label="Output files"
-            name="outputs"
-            value={field('results')}
-            required={false}
-            placeholder="e.g. result.csv out/*"
-          />
-          <TextField
-            label="Environment variables"
-            name="env"
-            value={field('variables')}
-            required={false}
-            rows={1}
-            placeholder="e.g. EPOCHS=10"
-          />
-          <Secrets />
-        </div>
-        <datalist id="node-names">
-          {nodes.map(({ id, name }) => (
-            <option key={id}>{sanitise(name)}</option>
-          ))}
-        </datalist>
-        <Fields fields={fields} />
-        {form.times.trim() !== '' && (
-          <small class="muted">
-            Each task finds its number, from 1, in the variable MUSTER_INDEX.
-          </small>
-        )}
-        <details
-          class="more"
-          open={
-            form.volumes !== '' ||
-            form.hasHostNetwork ||
-            form.allowUntrusted ||
-            form.isPreemptible ||
-            form.isPrivate ||
-            form.shouldReuse ||
-            form.wantsReceipt ||
-            advancedFields.some(([key]) => form[key] !== '')
-          }
-        >
-          <Summary>Advanced options</Summary>
-          <TextField
-            label="Volumes"
-            name="volumes"
-            value={field('volumes')}
-            required={false}
-            rows={1}
-            hint="One VOLUME:/path per line. A volume keeps its data between runs."
-          />
-          <Fields fields={advancedFields}>
-            <SelectField label="Priority" value={field('priority')} options={priorities} />
-            <SelectField label="Placement" value={field('placement')} options={placements} />
-          </Fields>
-          <Checkbox
-            label="Use the host network (needs permission)"
-            isOn={form.hasHostNetwork}
-            onChange={(hasHostNetwork) => set({ hasHostNetwork })}
-          />
-          <AllowUntrusted
-            isOn={form.allowUntrusted}
-            onChange={(allowUntrusted) => set({ allowUntrusted })}
-          />
-          {canNotify ? (
-            <Checkbox
-              label="Notify me in this browser when it finishes"
-              isOn={form.shouldNotify}
-              onChange={(shouldNotify) => {
-                set({ shouldNotify });
-                if (shouldNotify && !areNotificationsOn.value) void toggleNotifications();
-              }}
-            />
-          ) : null}
-          <Checkbox
-            label="Preemptible: services and urgent tasks may stop and requeue it"
-            isOn={form.isPreemptible}
-            onChange={(isPreemptible) => set({ isPreemptible })}
-          />
-          <Checkbox
-            label="Private: hide it from other submitters"
-            isOn={form.isPrivate}
-            onChange={(isPrivate) => set({ isPrivate })}
-          />
-          <Checkbox
-            label="Reuse the result of an identical task"
-            isOn={form.shouldReuse}
-            onChange={(shouldReuse) => set({ shouldReuse })}
-          />
-          <Checkbox
-            label="Sign a receipt, even without outputs"
-            isOn={form.wantsReceipt}
-            onChange={(wantsReceipt) => set({ wantsReceipt })}
-          />
-        </details>
-        <details
-          class="more"
-          open={form.usesMpi || multiNodeFields.some(([key]) => form[key] !== '')}
-        >
-          <Summary>Multi-node job</Summary>
-          <Fields fields={multiNodeFields} />
-          <Checkbox
-            label="Launch with MPI"
-            isOn={form.usesMpi}
-            onChange={(usesMpi) => set({ usesMpi })}
-          />
-        </details>
-        <ContainerSettings form={form} />
-        <CopiedSettings form={form} />
-      </Form>
+      {id === null ? (
+        <SubmitForm draft={draftOf('task', emptyDraft)} original={null} />
+      ) : (
+        <Loaded key={id} load={(signal) => loadOriginal(id, signal)} onCancel={closePanel}>
+          {(original) => (
+            <SubmitForm draft={draftOf(`task ${id}`, original.values)} original={original} />
+          )}
+        </Loaded>
+      )}
     </Panel>
   );
 }
 
+function SubmitForm({ draft, original }: DraftProps & { readonly original: Original | null }) {
+  const { set } = draft;
+  const form = draft.values.value;
+  const field = (key: StringKeys<TaskDraft>) => bindField(draft.values, key);
+  const nodes = useNodesNamed(form.node)?.nodes ?? [];
+  const submit = async () => {
+    const id = await submitDraft(form, original);
+    // The next submission of these values is a new task, and so needs another idempotency key.
+    draft.discard();
+    set({});
+    navigate(isArrayId(id) ? arrayHref(id) : `/tasks/${id}${listSearch()}`);
+  };
+  return (
+    <Form action="Submit" cancel="Close" onCancel={closePanel} onSubmit={submit}>
+      {original?.isWaiting && (
+        <div class="notice">
+          <Checkbox
+            label="Replace the original, which is still waiting. It is cancelled, with the tasks that need it."
+            isOn={form.cancelsOriginal}
+            onChange={(cancelsOriginal) => set({ cancelsOriginal })}
+          />
+        </div>
+      )}
+      <TextField
+        label="Command"
+        name="command"
+        value={field('command')}
+        required={false}
+        rows={3}
+        placeholder="e.g. python3 train.py --rate {}"
+      />
+      <Checkbox
+        label="Run in a shell (pipes, variables, &&)"
+        isOn={form.isShell}
+        onChange={(isShell) => set({ isShell })}
+      />
+      <Checkbox
+        label="Allow network access"
+        isOn={form.hasNetwork}
+        onChange={(hasNetwork) => set({ hasNetwork })}
+      />
+      <div class="grid pairs">
+        <TextField
+          label="Values for {}"
+          name="items"
+          value={field('values')}
+          required={false}
+          rows={2}
+          hint="One per line. Each gets its own task."
+        />
+        <Mounts value={field('mounts')} />
+        <Files draft={draft} />
+        <TextField
+          label="Output files"
+          name="outputs"
+          value={field('results')}
+          required={false}
+          placeholder="e.g. result.csv out/*"
+        />
+        <TextField
+          label="Environment variables"
+          name="env"
+          value={field('variables')}
+          required={false}
+          rows={1}
+          placeholder="e.g. EPOCHS=10"
+        />
+        <Secrets value={field('secrets')} />
+      </div>
+      <datalist id="node-names">
+        {nodes.map(({ id, name }) => (
+          <option key={id}>{sanitise(name)}</option>
+        ))}
+      </datalist>
+      <Fields draft={draft} fields={fields} />
+      {form.times.trim() !== '' && (
+        <small class="muted">
+          Each task finds its number, from 1, in the variable MUSTER_INDEX.
+        </small>
+      )}
+      <details
+        class="more"
+        open={
+          form.volumes !== '' ||
+          form.hasHostNetwork ||
+          form.allowUntrusted ||
+          form.waitsForNode ||
+          form.isPreemptible ||
+          form.isPrivate ||
+          form.shouldReuse ||
+          form.wantsReceipt ||
+          advancedFields.some(([key]) => form[key] !== '')
+        }
+      >
+        <Summary>Advanced options</Summary>
+        <TextField
+          label="Volumes"
+          name="volumes"
+          value={field('volumes')}
+          required={false}
+          rows={1}
+          hint="One VOLUME:/path per line. A volume keeps its data between runs."
+        />
+        <Fields draft={draft} fields={advancedFields}>
+          <SelectField label="Priority" value={field('priority')} options={priorities} />
+          <SelectField label="Placement" value={field('placement')} options={placements} />
+        </Fields>
+        <Checkbox
+          label="Use the host network (needs permission)"
+          isOn={form.hasHostNetwork}
+          onChange={(hasHostNetwork) => set({ hasHostNetwork })}
+        />
+        <AllowUntrusted
+          isOn={form.allowUntrusted}
+          onChange={(allowUntrusted) => set({ allowUntrusted })}
+        />
+        <Checkbox
+          label="Wait until a suitable node joins"
+          name="queue_if_unsatisfiable"
+          isOn={form.waitsForNode}
+          onChange={(waitsForNode) => set({ waitsForNode })}
+        />
+        {canNotify ? (
+          <Checkbox
+            label="Notify me in this browser when it finishes"
+            isOn={form.shouldNotify}
+            onChange={(shouldNotify) => {
+              set({ shouldNotify });
+              if (shouldNotify && !areNotificationsOn.value) void toggleNotifications();
+            }}
+          />
+        ) : null}
+        <Checkbox
+          label="Preemptible: services and urgent tasks may stop and requeue it"
+          isOn={form.isPreemptible}
+          onChange={(isPreemptible) => set({ isPreemptible })}
+        />
+        <Checkbox
+          label="Private: hide it from other submitters"
+          isOn={form.isPrivate}
+          onChange={(isPrivate) => set({ isPrivate })}
+        />
+        <Checkbox
+          label="Reuse the result of an identical task"
+          isOn={form.shouldReuse}
+          onChange={(shouldReuse) => set({ shouldReuse })}
+        />
+        <Checkbox
+          label="Sign a receipt, even without outputs"
+          isOn={form.wantsReceipt}
+          onChange={(wantsReceipt) => set({ wantsReceipt })}
+        />
+      </details>
+      <details
+        class="more"
+        open={form.usesMpi || multiNodeFields.some(([key]) => form[key] !== '')}
+      >
+        <Summary>Multi-node job</Summary>
+        <Fields draft={draft} fields={multiNodeFields} />
+        <Checkbox
+          label="Launch with MPI"
+          isOn={form.usesMpi}
+          onChange={(usesMpi) => set({ usesMpi })}
+        />
+      </details>
+      <ContainerSettings draft={draft} />
+      <CopiedSettings draft={draft} />
+    </Form>
+  );
+}
+
 /** The mounts, with a list that adds one of the cluster's shares. */
-function Mounts() {
+function Mounts({ value }: { readonly value: FieldValue }) {
   const shares = useEndpoint('GET /shares', {}, choicesPollMs).data.value ?? [];
   const lines = shares.map(({ name, path }) => (name === null ? path : `${name}:/${name}`));
   return (
@@ -291,17 +291,17 @@ function Mounts() {
       <TextField
         label="Mounts"
         name="mounts"
-        value={field('mounts')}
+        value={value}
         required={false}
         rows={2}
         hint="One SHARE:/path per line. Append :rw to write."
       />
-      <Choices label="Add a share" choices={lines} value={field('mounts')} separator={'\n'} />
+      <Choices label="Add a share" choices={lines} value={value} separator={'\n'} />
     </div>
   );
 }
 
-function Secrets() {
+function Secrets({ value }: { readonly value: FieldValue }) {
   const secrets = useEndpoint('GET /secrets', { usable: true }, choicesPollMs).data.value ?? [];
   const names = secrets.map(({ name }) => name);
   return (
@@ -309,11 +309,11 @@ function Secrets() {
       <TextField
         label="Secrets"
         name="secrets"
-        value={field('secrets')}
+        value={value}
         required={false}
         placeholder="e.g. HF_TOKEN"
       />
-      <Choices label="Add a secret" choices={names} value={field('secrets')} separator=" " />
+      <Choices label="Add a secret" choices={names} value={value} separator=" " />
     </div>
   );
 }
@@ -351,14 +351,16 @@ function Choices({
 }
 
 /** The most common container settings. They are shown if the form has an image, or one of them is set. */
-function ContainerSettings({ form }: { readonly form: TaskForm }) {
+function ContainerSettings({ draft }: DraftProps) {
+  const { set } = draft;
+  const form = draft.values.value;
   const { isReadOnly, hasInit } = form;
   const isSet = isReadOnly || hasInit || containerFields.some(([key]) => form[key] !== '');
   if (form.image.trim() === '' && !isSet) return null;
   return (
     <details class="more" open={isSet}>
       <Summary>Container settings</Summary>
-      <Fields fields={containerFields} />
+      <Fields draft={draft} fields={containerFields} />
       <Checkbox
         label="Read-only root file system"
         isOn={isReadOnly}
@@ -375,9 +377,10 @@ function ContainerSettings({ form }: { readonly form: TaskForm }) {
 
 /** A grid of optional text fields. */
 function Fields({
+  draft,
   fields: shown,
   children,
-}: {
+}: DraftProps & {
   readonly fields:
     | typeof fields
     | typeof advancedFields
@@ -390,7 +393,7 @@ function Fields({
       {shown.map(([key, name, label, placeholder]) => (
         <TextField
           key={key}
-          value={field(key)}
+          value={bindField(draft.values, key)}
           required={false}
           list={key === 'node' ? 'node-names' : undefined}
           name={name}
@@ -404,16 +407,15 @@ function Fields({
 }
 
 /** The input files, which are copied to the task's working directory. */
-function Files({ form, files }: { readonly form: TaskForm; readonly files: readonly File[] }) {
+function Files({ draft: { set, values } }: DraftProps) {
+  const form = values.value;
+  const { files } = form;
   const inputs = form.extraSpec.inputs ?? [];
   const choose = (selected: readonly File[]) => {
     const names = new Set(selected.map(({ name }) => name));
     const others = inputs.filter(({ path }) => !names.has(path));
     const extraSpec = { ...form.extraSpec, inputs: others };
-    draft.value = draftOf({ ...form, extraSpec }, [
-      ...files.filter(({ name }) => !names.has(name)),
-      ...selected,
-    ]);
+    set({ extraSpec, files: [...files.filter(({ name }) => !names.has(name)), ...selected] });
   };
   return (
     <div>
@@ -449,12 +451,7 @@ function Files({ form, files }: { readonly form: TaskForm; readonly files: reado
             key={file.name}
             name={file.name}
             bytes={file.size}
-            onRemove={() => {
-              draft.value = draftOf(
-                form,
-                files.filter((other) => other !== file),
-              );
-            }}
+            onRemove={() => set({ files: files.filter((other) => other !== file) })}
           />
         ))}
       </ul>
@@ -463,8 +460,8 @@ function Files({ form, files }: { readonly form: TaskForm; readonly files: reado
 }
 
 /** Lists the settings that are copied from the original task but have no field in the form. */
-function CopiedSettings({ form: { extraSpec } }: { readonly form: TaskForm }) {
-  const { inputs = [], ...others } = extraSpec;
+function CopiedSettings({ draft: { set, values } }: DraftProps) {
+  const { inputs = [], ...others } = values.value.extraSpec;
   const names = Object.keys(others).map((name) => name.replaceAll('_', ' '));
   if (names.length === 0) return null;
   return (

@@ -1,12 +1,12 @@
 /** The columns of the task table, whose rows are jobs. */
 import { CircleX } from 'lucide-preact';
 import type { LiveJobView, TaskView } from '../../../src/client/client.ts';
-import { callsText } from '../../../src/core/tasks/programs/model.ts';
+import { jobColumns, progressText, runtimeMs } from '../../../src/core/tasks/model/job-columns.ts';
 import { commandText } from '../../../src/lib/command-text.ts';
-import { search } from '../../api/location.ts';
-import { State, shownState } from '../../components/state.tsx';
-import type { Column } from '../../components/table.tsx';
-import { ago, count, duration, ownerName, plural, sanitise } from '../../model/format.ts';
+import { listSearch } from '../../api/location.ts';
+import { State } from '../../components/state.tsx';
+import type { Column, ServerColumn } from '../../components/table.tsx';
+import { ago, count, duration, plural, sanitise } from '../../model/format.ts';
 
 /** Returns a task's display name: its name, its command without the `sh -c` wrapper, or else its id. */
 export function titleOf({ id, name, command }: Pick<TaskView, 'id' | 'name' | 'command'>): string {
@@ -21,15 +21,16 @@ export function arrayHref(id: string): string {
 /** A task opens next to the current list, and a program as the list of its workers. */
 export function jobHref({ kind, id }: LiveJobView): string {
   if (kind === 'array') return arrayHref(id);
-  return kind === 'program' ? `/tasks?q=program:${id}` : `/tasks/${id}${search({ tab: null })}`;
+  return kind === 'program' ? `/tasks?q=program:${id}` : `/tasks/${id}${listSearch()}`;
 }
 
-export const taskColumns: readonly Column<LiveJobView>[] = [
+const values = jobColumns(Date.now);
+
+const definitions: readonly ServerColumn<LiveJobView, typeof values>[] = [
   {
     key: 'task',
     title: 'Task',
     tooltip: 'Task name, or the command if it has no name.',
-    value: (job) => job.name ?? commandText(job.command),
     cell: (job) => (
       <>
         {titleOf(job)}
@@ -43,15 +44,13 @@ export const taskColumns: readonly Column<LiveJobView>[] = [
     key: 'state',
     title: 'State',
     tooltip: 'Open a pending or queued task to see why it is waiting.',
-    value: stateOf,
-    cell: (job) => <State state={stateOf(job)} />,
+    cell: (job) => <State state={values.state(job)} />,
   },
   {
     key: 'progress',
     isLong: true,
     title: 'Progress',
     tooltip: 'The progress that a task reports, or why it is waiting or has ended.',
-    value: (job) => (job.state === 'queued' ? job.reason : null) ?? progressText(job),
     cell: (job) => <JobProgress job={job} />,
   },
   {
@@ -59,21 +58,18 @@ export const taskColumns: readonly Column<LiveJobView>[] = [
     isLong: true,
     title: 'Node',
     tooltip: 'Where the job runs, or where it ran.',
-    value: nodesText,
   },
   {
     key: 'owner',
     isLong: true,
     title: 'Owner',
     tooltip: 'The user who submitted the task.',
-    value: ({ owner }) => ownerName(owner),
   },
   {
     key: 'priority',
     title: 'Priority',
     tooltip: 'Urgent, high, normal or low. Higher priorities are scheduled first.',
     isHiddenByDefault: true,
-    value: ({ priority }) => priority,
   },
   {
     key: 'exit',
@@ -81,7 +77,6 @@ export const taskColumns: readonly Column<LiveJobView>[] = [
     tooltip: 'Exit code, or the signal that terminated the task.',
     isNumber: true,
     isHiddenByDefault: true,
-    value: (job) => job.signal ?? job.exit_code,
   },
   {
     key: 'attempt',
@@ -89,14 +84,12 @@ export const taskColumns: readonly Column<LiveJobView>[] = [
     tooltip: 'Number of the latest attempt.',
     isNumber: true,
     isHiddenByDefault: true,
-    value: ({ attempt }) => attempt,
   },
   {
     key: 'took',
     title: 'Duration',
     tooltip: 'Run time of the latest attempt, or the time left for a running job array.',
     isNumber: true,
-    value: (job) => runtimeMs(job) ?? job.remaining_ms,
     cell: timeText,
   },
   {
@@ -104,30 +97,15 @@ export const taskColumns: readonly Column<LiveJobView>[] = [
     title: 'Submitted',
     tooltip: 'When the task was submitted.',
     isNumber: true,
-    value: (job) => job.created_at,
     cell: (job) => ago(job.created_at, Date.now()),
   },
-  { key: 'id', title: 'ID', tooltip: 'Task ID.', isHiddenByDefault: true, value: ({ id }) => id },
+  { key: 'id', title: 'ID', tooltip: 'Task ID.', isHiddenByDefault: true },
 ];
 
-function stateOf({ state, kind }: LiveJobView): string {
-  return shownState(state, kind === 'replica');
-}
-
-export function nodesText({ nodes }: LiveJobView): string | null {
-  if (nodes.length > 2) return plural(nodes.length, 'node');
-  return nodes.map(({ name }) => name).join(', ') || null;
-}
-
-function progressText(job: LiveJobView): string | null {
-  const { kind, counts, state, reason, signal, exit_code: exitCode } = job;
-  if (counts === null) {
-    if (state !== 'failed' || reason !== null) return reason;
-    return signal ?? (exitCode === null ? null : `exit code ${exitCode}`);
-  }
-  if (kind === 'array') return `${count(counts.done)} of ${count(counts.total)} done`;
-  return job.calls === null ? plural(counts.total, 'worker') : callsText(job.calls);
-}
+export const taskColumns: readonly Column<LiveJobView>[] = definitions.map((column) => ({
+  ...column,
+  value: values[column.key],
+}));
 
 /** The progress of a job array or a program as a bar, and that of any other job as text. */
 export function JobProgress({ job }: { readonly job: LiveJobView }) {
@@ -162,13 +140,6 @@ export function JobProgress({ job }: { readonly job: LiveJobView }) {
 /** The time left if it is known, and otherwise the run time. */
 export function timeText(job: LiveJobView): string {
   return job.remaining_ms === null
-    ? duration(runtimeMs(job))
+    ? duration(runtimeMs(job, Date.now()))
     : `${duration(job.remaining_ms)} left`;
-}
-
-/** Returns the run time of the latest attempt, so far if it is still running. Null if unknown. */
-function runtimeMs(job: LiveJobView): number | null {
-  if (job.execution_ms !== null) return job.execution_ms;
-  if (job.state !== 'running' || job.started_at === null) return null;
-  return Math.max(0, Date.now() - Date.parse(job.started_at));
 }

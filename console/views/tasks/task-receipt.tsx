@@ -1,9 +1,11 @@
 /** The Receipt tab of the task panel. */
+
 import { useSignal } from '@preact/signals';
 import { Download } from 'lucide-preact';
-import type { ComparisonView, ReceiptView, TaskView } from '../../../src/client/client.ts';
-import { call, request } from '../../api/api.ts';
+import type { ComparisonView, ReceiptView } from '../../../src/client/client.ts';
+import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
+import { retryTask } from '../../api/tasks.ts';
 import { useAction } from '../../api/use-action.ts';
 import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { PropertyList } from '../../components/panel.tsx';
@@ -84,8 +86,7 @@ function Comparison({ taskId }: { readonly taskId: string }) {
   const { error, isBusy, run } = useAction();
   const compare = async () => {
     result.value = null;
-    const options = { body: { elsewhere: true }, idempotencyKey: crypto.randomUUID() };
-    let task = await call<TaskView>('POST', `/tasks/${taskId}/retry`, options);
+    let task = await retryTask(taskId, crypto.randomUUID(), { elsewhere: true });
     while (!endStates.includes(task.state))
       task = await request('GET /tasks/:id/wait', { id: task.id, timeout_ms: 5000 });
     result.value = await request('GET /tasks/:id/compare', { id: taskId, with: task.id });

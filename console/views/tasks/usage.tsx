@@ -1,10 +1,11 @@
 /** The Usage page: CPU-hours, GPU-hours and energy by account, node or day. */
-import { useSignal } from '@preact/signals';
+
 import type { UsageReportView } from '../../../src/client/client.ts';
 import { request } from '../../api/api.ts';
 import { useLive } from '../../api/live.ts';
+import { query as parameters, setQuery } from '../../api/location.ts';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
-import { SelectField } from '../../components/form.tsx';
+import { type FieldValue, SelectField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { ownerName, sanitise } from '../../model/format.ts';
 
@@ -26,12 +27,21 @@ const measures = [
   ['energy_kwh', 'Energy (kWh)'],
 ] as const;
 
+const inUrl = (name: string, initial: string): FieldValue => ({
+  get value() {
+    return parameters.value.get(name) ?? initial;
+  },
+  set value(text) {
+    setQuery({ [name]: text });
+  },
+});
+
 export function Usage() {
-  const grouping = useSignal('account');
-  const days = useSignal('30');
+  const grouping = inUrl('by', 'account');
+  const days = inUrl('days', '30');
   const query = {
     by: groupings.find((one) => one === grouping.value) ?? 'account',
-    days: Number(days.value),
+    days: Number(periods.find(([one]) => one === days.value)?.[0] ?? 30),
   };
   const load = (signal: AbortSignal) => request('GET /usage', query, { signal });
   const { data, error } = useLive(`usage ${query.by} ${query.days}`, load, pollMs);
@@ -58,6 +68,8 @@ export function Usage() {
   );
 }
 
+const figure = (value: number) => value.toFixed(value < 10 ? 3 : 1);
+
 /** A table with one bar chart for each measure. */
 function BarChart({ report: { by, rows } }: { readonly report: UsageReportView }) {
   const nameOf = ({ name }: Row) =>
@@ -73,15 +85,18 @@ function BarChart({ report: { by, rows } }: { readonly report: UsageReportView }
       ) : (
         <span class="usage-bar">
           <meter value={value} max={largest} aria-hidden="true" />
-          {value.toFixed(value < 10 ? 3 : 1)}
+          {figure(value)}
         </span>
       );
-    return { title, cell };
+    const measured = rows.flatMap((row) => row[key] ?? []);
+    const total =
+      measured.length === 0 ? '–' : figure(measured.reduce((sum, value) => sum + value));
+    return { title, cell, total };
   });
   return (
     <PlainTable
       label="Usage"
-      columns={[{ title: titles[by], cell: nameOf }, ...bars]}
+      columns={[{ title: titles[by], cell: nameOf, total: 'Total' }, ...bars]}
       rows={rows}
       keyOf={({ name }) => name ?? ''}
       empty={

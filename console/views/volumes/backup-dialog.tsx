@@ -231,8 +231,7 @@ function AdvancedOptions({ form }: { readonly form: Signal<BackupForm> }) {
             key={rule}
             label={retentionLabels[rule]}
             name={rule}
-            inputMode="decimal"
-            pattern="[0-9]+"
+            numeric="whole"
             value={bindField(form, rule)}
           />
         ))}

@@ -1,9 +1,11 @@
 /** Lists of operations on data, with the buttons that cancel and undo them. */
+
 import { useSignal } from '@preact/signals';
 import { operationTitle } from '../../../src/apps/volumes/model/progress.ts';
 import type { ServiceView } from '../../../src/client/client.ts';
 import { mayManage } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
+import { LoadingOrError } from '../../components/feedback.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { ago } from '../../model/format.ts';
@@ -16,7 +18,7 @@ const recentMax = 10;
 
 /** The operations of one application or of all, oldest first. The dialog outlives its button. */
 function useOperations(name?: string) {
-  const { data } = useEndpoint('GET /data-operations');
+  const { data, error } = useEndpoint('GET /data-operations');
   const all = (data.value ?? []).filter(
     (it) => name === undefined || it.name === name || it.services.includes(name),
   );
@@ -33,7 +35,8 @@ function useOperations(name?: string) {
   const dialog = toUndo.value && (
     <UndoDialog operation={toUndo.value} onClose={() => (toUndo.value = null)} />
   );
-  return { all, actions, dialog };
+  const placeholder = data.value === null && <LoadingOrError error={error.value} />;
+  return { all, actions, dialog, placeholder };
 }
 
 /** The running operations of a project, service or volume, or the outcome of its last update. */
@@ -63,7 +66,7 @@ export function CurrentOperations({
 }
 
 export function Operations({ name }: { readonly name?: string }) {
-  const { all, actions, dialog } = useOperations(name);
+  const { all, actions, dialog, placeholder } = useOperations(name);
   return (
     <>
       <div class="title second">
@@ -80,7 +83,7 @@ export function Operations({ name }: { readonly name?: string }) {
           { title: 'Details', isLong: true, cell: detailsOf },
         ]}
         actions={actions}
-        empty={<p class="muted">No backup, restore or move has run recently.</p>}
+        empty={placeholder || <p class="muted">No backup, restore or move has run recently.</p>}
       />
       {dialog}
     </>

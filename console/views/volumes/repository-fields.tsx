@@ -1,4 +1,5 @@
 /** The fields that select a backup repository and take its credentials, which are stored as secrets. */
+
 import { useSignal } from '@preact/signals';
 import { useMemo } from 'preact/hooks';
 import { invalidField } from '../../../src/lib/errors.ts';
@@ -6,45 +7,9 @@ import { type BackupChoices, TypedSecrets } from '../../api/backups.ts';
 import { type FieldValue, SelectField, TextField } from '../../components/form.tsx';
 import { secretChoices } from '../../model/backup-form.ts';
 import { sanitise } from '../../model/format.ts';
+import { credentialsFor, repositoryKinds, serverOptionsOf } from '../../model/repository-form.ts';
 
 type RepositoryOptions = NonNullable<BackupChoices['backups'][number]['options']>;
-
-/** The repositories that need an address, by its prefix. No node has such a name. */
-const kinds = [
-  { prefix: '/', title: 'A disk or directory…', example: '/mnt/usb/backups' },
-  { prefix: 's3:', title: 'An S3 bucket…', example: 'https://s3.example.org/bucket' },
-  { prefix: 'sftp:', title: 'An SFTP server…', example: 'user@host:/backups' },
-  { prefix: 'rest:', title: 'A restic REST server…', example: 'https://host:8000/backups' },
-];
-
-/** `field` is the request's field for the name of the secret, and `base` is its default name. */
-const credentials = [
-  { prefix: 's3:', field: 's3_key_id_secret', base: 'AWS_ACCESS_KEY_ID', label: 'Access key ID' },
-  {
-    prefix: 's3:',
-    field: 's3_key_secret',
-    base: 'AWS_SECRET_ACCESS_KEY',
-    label: 'Secret access key',
-  },
-  {
-    prefix: 'sftp:',
-    field: 'login_secret',
-    base: 'BACKUP_SSH_KEY',
-    label: 'Login (private SSH key)',
-  },
-  {
-    prefix: 'rest:',
-    field: 'login_secret',
-    base: 'BACKUP_LOGIN',
-    label: 'Login (user:password, if any)',
-  },
-  {
-    prefix: '',
-    field: 'password_secret',
-    base: 'RESTIC_PASSWORD',
-    label: 'Password',
-  },
-] as const;
 
 /** The options of a repository that is in use. A node has a separate repository for each application. */
 function knownOptions({ backups }: BackupChoices, name: string, location: string) {
@@ -84,7 +49,7 @@ export function useRepository(
   const managed = choices.nodes.filter((it) => it.mode === 'managed' && isFree(it.name));
   const preferred = managed.find((it) => it.name !== dataNode) ?? managed[0];
   const choice = bind('choice', fixed ?? preferred?.name ?? '/');
-  const kind = kinds.find(({ prefix }) => prefix === choice.value);
+  const kind = repositoryKinds.find(({ prefix }) => prefix === choice.value);
   const isDirectory = choice.value === '/';
   const node = bind('node', nodes.find((it) => it === dataNode) ?? nodes[0]);
   const address = bind(`address ${choice.value}`);
@@ -97,16 +62,14 @@ export function useRepository(
   const hostKey = bindOption('host_key');
   const isS3 = location.startsWith('s3:');
   const isSftp = location.startsWith('sftp:');
-  const needed = credentials
-    .filter(({ prefix }) => location.startsWith(prefix))
-    .map((it) => {
-      const secrets = secretChoices(it.base, choices.secrets, choices.actor);
-      // Unlike a key, a REST login is sent to the server, which may not be the one that it belongs to.
-      const secret = bindOption(it.field, it.prefix === 'rest:' ? '' : secrets.preferred);
-      const isRepeated = isNew && it.prefix === '' && secret.value === '';
-      const saved = [...new Set([known?.[it.field] ?? [], secrets.saved].flat())];
-      return { ...it, saved, secret, typed: bind(it.base), isRepeated };
-    });
+  const needed = credentialsFor(location).map((it) => {
+    const secrets = secretChoices(it.base, choices.secrets, choices.actor);
+    // Unlike a key, a REST login is sent to the server, which may not be the one that it belongs to.
+    const secret = bindOption(it.field, it.prefix === 'rest:' ? '' : secrets.preferred);
+    const isRepeated = isNew && it.prefix === '' && secret.value === '';
+    const saved = [...new Set([known?.[it.field] ?? [], secrets.saved].flat())];
+    return { ...it, saved, secret, typed: bind(it.base), isRepeated };
+  });
 
   /** Stores the credentials that were typed, and sends a request with their names. */
   async function send<Result>(request: (options: RepositoryOptions) => Promise<Result>) {
@@ -121,8 +84,7 @@ export function useRepository(
       }
       return await request({
         ...names,
-        ...(isS3 && region.value !== '' && { s3_region: region.value }),
-        ...(isSftp && { host_key: hostKey.value.trim() }),
+        ...serverOptionsOf(location, region.value, hostKey.value),
       });
     } catch (error) {
       await typedSecrets.discard();
@@ -137,7 +99,7 @@ export function useRepository(
         value={choice}
         options={[
           ...listed.map((it) => [it, sanitise(nodes.includes(it) ? `Node ${it}` : it)] as const),
-          ...kinds.map(({ prefix, title }) => [prefix, title] as const),
+          ...repositoryKinds.map(({ prefix, title }) => [prefix, title] as const),
         ]}
       />
       {isNew && location === dataNode && (

@@ -2,8 +2,10 @@
  * The dialog that restores an application. Its steps are the repository (unless it is known), the date, the
  * plan, and the progress with the result. An undo takes the same steps, with a fixed date.
  */
+
 import { useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
+import { useEffect } from 'preact/hooks';
 import { choiceText } from '../../../src/apps/backups/model/restore-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
 import type { AccessItem } from '../../../src/domain/changes/allow.ts';
@@ -16,7 +18,7 @@ import { bindField, Checkbox, Form, SelectField, TextField } from '../../compone
 import { Loaded } from '../../components/loaded.tsx';
 import { Summary } from '../../components/summary.tsx';
 import { itemsOf, type RestoreInput } from '../../model/backup-form.ts';
-import { ago, dateAndTime, sanitise, size } from '../../model/format.ts';
+import { ago, exactTime, sanitise, size } from '../../model/format.ts';
 import { type Operation, OperationProgress } from './operation-progress.tsx';
 import { useRepository } from './repository-fields.tsx';
 import { ConfirmPlan, type RestorePlan } from './restore-plan.tsx';
@@ -103,7 +105,9 @@ function SelectRepository({
   choices,
   onClose,
 }: Closable & { readonly name: string; readonly choices: BackupChoices }) {
-  const { location: from, fields, send } = useRepository(choices, 'from', id);
+  const { location: from, fields, send, typedSecrets } = useRepository(choices, 'from', id);
+  // A restore that is running uses its secrets, so they stay.
+  useEffect(() => () => void typedSecrets.discard(), []);
   const source = useSignal<Source | null>(null);
   const list = () =>
     send(async (options) => {
@@ -161,7 +165,7 @@ function SelectDate({ repository, snapshots, mayUndo, onClose }: Source & Closab
             ({ id, created_at: at, size_bytes: bytes, before, doubt }) =>
               [
                 id,
-                `${dateAndTime(at)} (${ago(at, Date.now())}${before ? occasions[before] : ''}), ${size(bytes)}${doubt ? doubts[doubt] : ''}`,
+                `${exactTime(at)} (${ago(at, Date.now())}${before ? occasions[before] : ''}), ${size(bytes)}${doubt ? doubts[doubt] : ''}`,
               ] as const,
           ),
           ...(mayUndo ? [['undo', 'Just before the last restore'] as const] : []),
@@ -349,7 +353,7 @@ function Choice({
         value={answer}
         options={[
           ['', 'Choose…'],
-          ...choices.map((it) => [it.description, sentence(choiceText(it, dateAndTime))] as const),
+          ...choices.map((it) => [it.description, sentence(choiceText(it, exactTime))] as const),
         ]}
       />
     </Form>

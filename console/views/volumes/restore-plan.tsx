@@ -11,7 +11,7 @@ import { request } from '../../api/api.ts';
 import { Form, TextField } from '../../components/form.tsx';
 import { Message } from '../../components/message.tsx';
 import type { RestoreInput } from '../../model/backup-form.ts';
-import { dateAndTime, escapeInvisible, sanitise, size } from '../../model/format.ts';
+import { escapeInvisible, exactTime, sanitise, size } from '../../model/format.ts';
 import type { Operation } from './operation-progress.tsx';
 
 export type RestorePlan = OutputOf<'POST /applications/:id/restore/plan'>;
@@ -44,7 +44,7 @@ export function ConfirmPlan({
     >
       <section aria-label="Plan">
         <p>
-          This restores {sanitise(input.id)} as of <b>{dateAndTime(plan.created_at)}</b>, on{' '}
+          This restores {sanitise(input.id)} as of <b>{exactTime(plan.created_at)}</b>, on{' '}
           {sanitise(plan.node)}.
         </p>
         <ul class="plain outcome">

@@ -11,6 +11,7 @@ import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { Checkbox, Field, TextField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { sanitise, size } from '../../model/format.ts';
+import { NodeField } from '../nodes/node-field.tsx';
 import { GrantsButton } from '../services/grants.tsx';
 import { BackUpNow, BackupDialog } from './backup-dialog.tsx';
 import { MoveDialog } from './move-dialog.tsx';
@@ -38,9 +39,14 @@ export function Volumes() {
       <div class="title">
         <h1>Volumes</h1>
         {maySubmit() && (
-          <DialogButton label="Import volume…" onClosed={refresh}>
-            {(onClose) => <Import onClose={onClose} />}
-          </DialogButton>
+          <div class="buttons">
+            <DialogButton label="Import volume…" onClosed={refresh}>
+              {(onClose) => <Import onClose={onClose} />}
+            </DialogButton>
+            <DialogButton label="Create volume…" class="primary" onClosed={refresh}>
+              {(onClose) => <Create onClose={onClose} />}
+            </DialogButton>
+          </div>
         )}
       </div>
       <PlainTable
@@ -137,6 +143,25 @@ function DataButtons({
         {(onClose) => <MoveDialog name={name} onClose={onClose} />}
       </DialogButton>
     </>
+  );
+}
+
+/** A tar archive ends with two blocks of zeros. */
+const emptyArchive = () => new Blob([new Uint8Array(1024)]);
+
+function Create({ onClose }: { readonly onClose: () => void }) {
+  const name = useSignal('');
+  const node = useSignal('');
+  const create = () => {
+    const query = new URLSearchParams({ node: node.value.trim() });
+    return call('PUT', `${archivePath(name.value.trim())}?${query}`, { file: emptyArchive() });
+  };
+  return (
+    <Confirm title="Create volume" action="Create" onClose={onClose} onConfirm={create}>
+      <TextField label="Name" name="id" value={name} />
+      <NodeField value={node} />
+      <p class="muted">Tasks and services that mount the volume run on this node.</p>
+    </Confirm>
   );
 }
 

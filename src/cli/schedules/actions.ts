@@ -116,6 +116,7 @@ const scheduleView = viewOf<ScheduleView>('id', {
   runs: { align: 'right' },
   last_state: { title: 'last' },
   last_task_id: { title: 'last task' },
+  last_at: [],
   command: {
     value: ({ command }) => shellWords(command),
     as: commandText,

@@ -125,6 +125,11 @@ test('the elements, the timeline and the failures follow a retry, and are privat
   await get('wait');
 });
 
+async function sendLog(body: string): Promise<void> {
+  const { data } = await worker.next('log_request');
+  await worker.http.call('POST', `/internal/streams/${data.stream_id}`, { body });
+}
+
 test('the archive contains all results and lists the missing ones in MISSING.txt', async () => {
   const files = { 'out/A.txt': 'one', 'out/a.txt': 'two', gone: 'three', '../../x': 'four' };
   const outputs = Object.entries(files).map(([path, text]) => ({
@@ -150,7 +155,9 @@ test('the archive contains all results and lists the missing ones in MISSING.txt
     const { done, failed }: JobArrayView = now.data;
     return done + failed === 2;
   });
-  const { headers, body } = await client.open('GET', path, { key });
+  const opening = client.open('GET', path, { key });
+  await sendLog('only a part');
+  const { headers, body } = await opening;
   assert.equal(headers['content-disposition'], `attachment; filename="${id}.zip"`);
   const found = unzipped(Buffer.from(await body.arrayBuffer()));
   const { [`${id}/MISSING.txt`]: missing = '', ...others } = found;
@@ -163,12 +170,61 @@ test('the archive contains all results and lists the missing ones in MISSING.txt
   });
   assert.match(
     missing,
-    /^5\/gone: no longer stored\n10: failed: exit code 3\n10\/stderr\.txt: too large \(10000 bytes\).* --stderr\n15: still running\n20: still running\n25: not started\n$/,
+    /^5\/gone: no longer stored\n10: failed: exit code 3\n10\/stderr\.txt: its node is unreachable or no longer has all of it.*\n15: still running\n20: still running\n25: not started\n$/,
   );
   for (const attempt of rest) worker.end(attempt);
   worker.end(await worker.run());
   assert.equal((await client.call('HEAD', path, { key })).status, 200);
   assert.equal((await client.call('GET', '/api/v1/arrays/g999/archive', { key })).status, 404);
+});
+
+test('a job array is archived with its values and whole logs, read for editing, and removed', async () => {
+  const call = (method: string, path: string, json?: object) =>
+    client.call(method, `/api/v1/arrays${path}`, { key, ...(json && { json }) });
+  const items = [{ values: ['-0.5'] }, { values: ['=a,b'] }];
+  const spec = { command: ['sh', '-c', 'x {}'] };
+  const { id }: JobArrayView = (await call('POST', '', { spec, items, shell: true })).json.data;
+  const first = await worker.run();
+  const second = await worker.run();
+  assert.match((await call('DELETE', `/${id}`)).text, /has not ended/);
+  const log = `${'line\n'.repeat(100_000)}end`;
+  const sha256 = createHash('sha256').update('result').digest('hex');
+  await client.call('PUT', `/api/v1/blobs/${sha256}`, { key, body: 'result' });
+  worker.end(first, { stdout: outputTail('end', log.length) });
+  worker.end(second, { outputs: [{ path: 'r', sha256, size_bytes: 6 }] });
+  await call('GET', `/${id}/wait`);
+
+  const reading = client
+    .open('GET', `/api/v1/arrays/${id}/archive`, { key })
+    .then(({ body }) => body.arrayBuffer());
+  // The checksum takes one read, and the content another.
+  await sendLog(log);
+  await sendLog(log);
+  assert.deepEqual(unzipped(Buffer.from(await reading)), {
+    [`${id}/1/stdout.txt`]: log,
+    [`${id}/2/r`]: 'result',
+    [`${id}/items.csv`]: `directory,state,value\r\n1,completed,-0.5\r\n2,completed,"'=a,b"\r\n`,
+  });
+
+  const definition = async (query = '') =>
+    (await call('GET', `/${id}/definition${query}`)).json.data;
+  assert.partialDeepStrictEqual(await definition(), { spec, items, shell: true });
+  assert.deepEqual((await definition('?index=2'))['items'], items.slice(1));
+  assert.equal((await call('GET', `/${id}/definition?index=3`)).status, 404);
+  const other = { key: await cluster.key('submitter') };
+  for (const [method, path] of [
+    ['GET', '/definition'],
+    ['GET', '/removal'],
+    ['DELETE', ''],
+  ] as const)
+    assert.equal((await client.call(method, `/api/v1/arrays/${id}${path}`, other)).status, 403);
+
+  assert.match((await call('DELETE', `/${id}`)).text, /unconfirmed_loss/);
+  const { loses, loss_id: lossId } = Object((await call('GET', `/${id}/removal`)).json.data);
+  assert.equal(loses.length, 1);
+  assert.equal((await call('DELETE', `/${id}?accept_loss=true&loss_id=${lossId}`)).status, 200);
+  assert.equal((await call('GET', `/${id}`)).status, 404);
+  assert.equal(await cluster.store.task(second.task_id), undefined);
 });
 
 test('an archive that fails midway is aborted, so that it does not look complete', async () => {

@@ -13,6 +13,7 @@ import {
   namedObject,
   refTo,
 } from '../../../platform/http/api/endpoint.ts';
+import { lossFields, Removal } from '../../../platform/removals/api.ts';
 import { IsSummary, PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
 import { retryFields } from '../model/retry-changes.ts';
 import { resultsMax, talliedNodesMax } from './limits.ts';
@@ -176,6 +177,7 @@ const FailureGroup = Type.Object({
   reason: Type.String(),
   last_error: nullable(Type.String({ description: 'last error in the first example’s stderr' })),
   count: Count,
+  is_identical: Type.Boolean({ description: 'false if the messages differ in numbers or items' }),
   examples: Type.Array(Type.Object({ index: Count, task_id: Type.String() })),
 });
 
@@ -386,6 +388,42 @@ export const arrays = defineEndpoints('tasks', {
       ),
     },
     output: Type.Object({ inputs: Type.Array(TreeEntry) }),
+  }),
+  definition: endpoint({
+    route: 'GET /arrays/:id/definition',
+    summary: 'Get the request that submits a job array again',
+    role: 'owner',
+    input: {
+      id: Id,
+      index: Type.Optional({ ...index, description: 'include only this element' }),
+    },
+    output: Type.Object({
+      spec: refTo(Spec),
+      ...optional({
+        array: Type.Array(indexRange),
+        items: Items,
+        shell: Type.Boolean(),
+        each_node: Type.Boolean(),
+        max_running: Count,
+        fail_fast: Type.Boolean(),
+      }),
+    }),
+  }),
+  previewRemoval: endpoint({
+    route: 'GET /arrays/:id/removal',
+    summary: 'Show what removing a finished job array would lose',
+    role: 'owner',
+    input: { id: Id },
+    output: refTo(Removal),
+  }),
+  remove: endpoint({
+    route: 'DELETE /arrays/:id',
+    summary: 'Remove a finished job array and its tasks',
+    description: 'Unfetched outputs need `accept_loss`.',
+    role: 'owner',
+    input: { id: Id, ...lossFields },
+    output: refTo(JobArray),
+    audit: ({ id }) => ({ action: 'array.delete', subject: id }),
   }),
   cancel: endpoint({
     route: 'POST /arrays/:id/cancel',

@@ -14,7 +14,7 @@ interface ArraysDeps {
   readonly notifications: EndNotifier;
   later(): { readonly queue: Queue; readonly arrayStorage: OutputStorage & InputStorage } & Pick<
     ArrayOperationsDeps,
-    'tasks' | 'access' | 'admission' | 'blobAccess' | 'files'
+    'tasks' | 'access' | 'admission' | 'blobAccess' | 'files' | 'logs'
   >;
 }
 

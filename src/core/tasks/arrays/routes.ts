@@ -28,7 +28,7 @@ function arrayArchiveRoutes(app: App, arrays: ArrayOperations, stopping: AbortSi
           'Download all results of a job array',
           'viewer',
           'A ZIP archive with one directory per element, containing its output files, stdout and stderr. ' +
-            '`MISSING.txt` lists any missing results and the reasons.',
+            '`items.csv` has the values of each element, and `MISSING.txt` lists any missing results and the reasons.',
         ),
         params: IdParams,
         response: contentResponses('The ZIP archive', type),

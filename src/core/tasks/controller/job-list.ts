@@ -120,7 +120,7 @@ async function readSection(
 }
 
 /** A filter by state selects a program, but the row of the program counts its workers in all states. */
-async function otherWorkers(
+export async function otherWorkers(
   deps: JobListDeps,
   filter: JobFilter,
   matches: readonly TaskRecord[],
@@ -140,7 +140,7 @@ function rowKeyOf(task: TaskRecord): string {
   return `${task.owner} ${programOf(task) ?? task.id}`;
 }
 
-function groupedRows(
+export function groupedRows(
   deps: JobListDeps,
   reader: Actor,
   tasks: readonly TaskRecord[],
@@ -159,15 +159,15 @@ function groupedRows(
   });
 }
 
-function rowOf({ tasks, dispatcher }: JobListDeps, reader: Actor, task: TaskRecord): JobRow {
+export function rowOf({ tasks, dispatcher }: JobListDeps, reader: Actor, task: TaskRecord): JobRow {
   const view = tasks.viewFor(reader, task);
   return taskRow(dispatcher.waitsInBundle(task) ? { ...view, state: 'queued' } : view);
 }
 
-function arrayRows(deps: JobListDeps, reader: Actor, filter: JobFilter): readonly JobRow[] {
+export function arrayRows(deps: JobListDeps, reader: Actor, filter: JobFilter): readonly JobRow[] {
   const { arrays, tasks, dispatcher } = deps;
-  const { kind = 'array', program, group, name, owner, nodeId: node, states } = filter;
-  if (kind !== 'array' || program !== undefined || group !== undefined) return [];
+  const { kind = 'array', program, group, name, owner, nodeId: node, states, scheduleId } = filter;
+  if (kind !== 'array' || (program ?? scheduleId) !== undefined || group !== undefined) return [];
   return arrays.all
     .filter(
       (array) =>

@@ -3,6 +3,8 @@
 import type { Actor } from '../../../cluster/access/controller.ts';
 import type { Events } from '../../../cluster/events/controller.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import {
   type FeedTable,
   feedTable,
@@ -19,7 +21,8 @@ import type {
   TaskView,
 } from '../api/tasks.ts';
 import { countFailed, type JobFilter, type JobListDeps, readJobs } from './job-list.ts';
-import { sections, truncateCommand } from './job-rows.ts';
+import { type JobRow, sections, truncateCommand } from './job-rows.ts';
+import { compileJobSearch, type JobSearch } from './job-search.ts';
 
 export interface LiveTaskOperationsDeps extends JobListDeps {
   readonly clock: Clock;
@@ -76,17 +79,25 @@ const jobColumns: readonly (keyof LiveJobView)[] = [
   'remaining_ms',
 ];
 
-interface Selection {
+export interface Selection {
   readonly list: 'tasks' | 'jobs';
   /** The rows depend on the principal, so only its own clients share a feed. */
   readonly reader: Actor;
   readonly filter: JobFilter;
+  /** Only for the job list. */
+  readonly search?: JobSearch;
   readonly page: Page;
 }
+
+const searchesMax = 4;
+/** A live search pauses for this multiple of its duration, so that it takes a tenth of the time at most. */
+const searchPauseFactor = 9;
 
 /** Serves live pages of both lists. */
 export class LiveTaskOperations extends SharedFeeds<Selection> {
   readonly counts: LiveCounts;
+  readonly #deps: LiveTaskOperationsDeps;
+  readonly #searchQuota = new CallerQuota(searchesMax);
 
   constructor(deps: LiveTaskOperationsDeps) {
     const counts = { readers: 0, gaps: 0 };
@@ -100,6 +111,16 @@ export class LiveTaskOperations extends SharedFeeds<Selection> {
         (selection.list === 'jobs' ? jobTables : taskTables)(deps, selection),
     });
     this.counts = counts;
+    this.#deps = deps;
+  }
+
+  /** Reads a page of the job list once. Rejects with RESOURCE_EXHAUSTED at the limit of concurrent reads. */
+  search(
+    caller: AuthenticatedCaller,
+    { filter, search = {}, page }: Selection,
+  ): Promise<Paged<JobRow>> {
+    const read = compileJobSearch(this.#deps, caller, filter, search);
+    return this.#searchQuota.withSlot(caller, () => read(page));
   }
 }
 
@@ -118,19 +139,32 @@ function taskTables(deps: LiveTaskOperationsDeps, selection: Selection): Record<
 
 function jobTables(
   deps: LiveTaskOperationsDeps,
-  { reader, filter, page }: Selection,
+  { reader, filter, search, page }: Selection,
 ): Record<string, FeedTable> {
+  const { clock } = deps;
+  const searched = search && compileJobSearch(deps, reader, filter, search);
+  let pausedUntilMs = Number.NEGATIVE_INFINITY;
+  const readPage = async () => {
+    if (searched === undefined) return await readJobs(deps, reader, filter, page);
+    const startMs = clock.now();
+    const found = await searched(page);
+    pausedUntilMs = clock.now() + searchPauseFactor * (clock.now() - startMs);
+    return found;
+  };
   // A job array can end without an event, if it is cancelled while it has no task.
   const versionOf = () =>
-    `${deps.events.last} ${deps.arrays.unfinished().length} ${deps.programs.version}`;
+    `${deps.events.last} ${deps.arrays.unfinished().length} ${deps.arrays.all.length} ${deps.programs.version}`;
   const read = cachedUntilChange(versionOf, async () => ({
-    ...(await readJobs(deps, reader, filter, page)),
+    ...(await readPage()),
     failed: await countFailed(deps),
   }));
   const rows = new LiveTable<LiveJobView>(jobColumns, ({ id, owner }) => `${owner} ${id}`);
   const totals = new LiveTable<LiveJobTotals>(['total_items', 'tasks_failed'], () => '');
   return {
-    jobs: feedTable(rows, async () => positioned((await read.refresh()).items)),
+    jobs: feedTable(rows, async () => {
+      const paused = clock.now() < pausedUntilMs ? read.latest : undefined;
+      return positioned((paused ?? (await read.refresh())).items);
+    }),
     totals: feedTable(totals, () => [
       { total_items: read.latest?.total ?? 0, tasks_failed: read.latest?.failed ?? 0 },
     ]),

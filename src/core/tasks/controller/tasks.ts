@@ -5,8 +5,9 @@ import type { Identities } from '../../../cluster/accounts/controller/identities
 import type { Events } from '../../../cluster/events/controller.ts';
 import { taskEvent } from '../../../cluster/events/model/event-log.ts';
 import type { Enrolment } from '../../../cluster/membership/enrolment/controller/enrolment.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { isPrivateWork } from '../../../domain/tasks/privacy.ts';
-import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import type { AttemptRecord, TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
   activeStates,
@@ -30,7 +31,9 @@ import {
 import { type Operations, sliceOf } from '../../../platform/http/api/endpoint.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { Removals, Target } from '../../../platform/removals/controller.ts';
+import type { LossAcceptance, RemovalView } from '../../../platform/removals/model.ts';
 import { PageTotals } from '../../../platform/store/controller/page-totals.ts';
+import { scanTasks } from '../../../platform/store/controller/scan-tasks.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../../platform/store/ports.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import { withDependencyIds, withImpliedDependencies } from '../../scheduler/dependencies.ts';
@@ -100,7 +103,7 @@ export interface TaskOperationsDeps {
   readonly retention: Retention;
   readonly programs: Pick<Programs, 'reportFor' | 'workersOf'>;
   readonly checkpoints: Pick<Checkpoints, 'isResumable' | 'view' | 'remove'>;
-  readonly pipelines: Pick<Pipelines, 'assertUnneeded'>;
+  readonly pipelines: Pick<Pipelines, 'assertUnneeded' | 'dependencies'>;
   readonly arrays: Pick<JobArrays, 'all' | 'find' | 'progressOf' | 'save'>;
   readonly schedules: Pick<Schedules, 'find' | 'progressOf'>;
 }
@@ -391,7 +394,7 @@ export class TaskOperations {
         targetOf(await this.findAuthorised(caller, id, endedStates)),
       ]),
     remove: async ({ id, ...acceptance }, { caller, commit }) => {
-      const { store, events, retention, clock, queue, links } = this.#deps;
+      const { store, events, clock, queue } = this.#deps;
       const task = await this.findAuthorised(caller, id, endedStates);
       if (!isTerminal(task.state)) throw notEnded(task);
       this.#deps.pipelines.assertUnneeded(task);
@@ -410,15 +413,70 @@ export class TaskOperations {
       events.record([
         { ...taskEvent(task, node, clock.wallNow(), caller.request?.id), what: 'deleted', cause },
       ]);
-      retention.release(filesOf(task));
-      await this.#deps.checkpoints.remove(task.id);
-      for (const { attempt, nodeId } of attempts) {
-        const data = { task_id: task.id, attempt };
-        links.sendOrQueue(nodeId, { message_type: 'attempt_deleted', data });
-      }
+      await this.#deleteFiles(task, attempts);
       return this.view(task);
     },
   };
+
+  /** Deletes what a removed task has left on the controller and on nodes. */
+  async #deleteFiles(task: TaskRecord, attempts: readonly AttemptRecord[]): Promise<void> {
+    const { retention, checkpoints, links } = this.#deps;
+    retention.release(filesOf(task));
+    await checkpoints.remove(task.id);
+    for (const { attempt, nodeId } of attempts) {
+      const data = { task_id: task.id, attempt };
+      links.sendOrQueue(nodeId, { message_type: 'attempt_deleted', data });
+    }
+  }
+
+  async previewRemovalOfElements(arrayId: string): Promise<RemovalView> {
+    return await this.#deps.removals.preview(await this.#elementTargets(arrayId));
+  }
+
+  /** Only the elements with outputs can have dependants. Rejects if unfinished work reads them. */
+  async #elementTargets(group: string): Promise<readonly Target[]> {
+    const { store, pipelines } = this.#deps;
+    const targets: Target[] = [];
+    const needed = pipelines.dependencies();
+    for await (const task of scanTasks(store, { group }, { limit: Number.MAX_SAFE_INTEGER })) {
+      if (needed.has(task.id) || needed.has(group)) pipelines.assertUnneeded(task);
+      if (task.outcome?.outputs?.length) targets.push(targetOf(task));
+    }
+    return targets;
+  }
+
+  /**
+   * Removes the tasks of a job array that has ended. The caller must have been authorised.
+   * @param removeArray Runs after the checks, so that no retry can add tasks afterwards.
+   */
+  async removeElements(
+    caller: AuthenticatedCaller,
+    group: string,
+    acceptance: LossAcceptance,
+    removeArray: () => Promise<void>,
+  ): Promise<void> {
+    const { store, queue, removals, events, clock } = this.#deps;
+    await removals.consent(await this.#elementTargets(group), acceptance);
+    await removeArray();
+    const cause = `deleted by ${displayName(caller.principal.actor)}`;
+    for (;;) {
+      const { items } = await store.tasks({ group }, { offset: 0, limit: taskLimits.pageSizeMax });
+      const [first] = items;
+      if (first === undefined) return;
+      for (const task of items) await this.#deps.beforeDelete(task);
+      const attempts = await Promise.all(items.map((task) => queue.attempts(task)));
+      await store.commit(items.map(({ id }) => ({ kind: 'task.delete', id })));
+      // One event for each page updates the live lists, without filling the event log.
+      const event = taskEvent(
+        first,
+        this.#nodeName(first.nodeId),
+        clock.wallNow(),
+        caller.request?.id,
+      );
+      events.record([{ ...event, what: 'deleted', cause }]);
+      for (const [at, task] of items.entries()) await this.#deleteFiles(task, attempts[at] ?? []);
+    }
+  }
 
   /** Reads a page of records, which only `viewFor` may show to a caller. */
   async records(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskRecord>> {

@@ -5,7 +5,7 @@ import { programRoutes } from '../programs/routes.ts';
 import { internalTaskRoutes } from './internal.ts';
 import { logRoutes } from './logs.ts';
 import { blobRoutes, bulkUploadRoutes, outputRoutes, retainedFileRoutes } from './outputs.ts';
-import { stdinRoutes, taskRoutes, taskStreams } from './tasks.ts';
+import { jobSearchRoute, stdinRoutes, taskRoutes, taskStreams } from './tasks.ts';
 
 export function addTaskRoutes(
   { app, api, stopping }: RouteContext,
@@ -16,6 +16,7 @@ export function addTaskRoutes(
   internalTaskRoutes(app, operations, stopping);
   api((scope) => {
     taskRoutes(scope, tasks);
+    jobSearchRoute(scope, liveTasks);
     logRoutes(scope, logs, stopping);
     outputRoutes(scope, files);
     retainedFileRoutes(scope, files, stopping);

@@ -100,3 +100,31 @@ test('pages continue without gaps beyond the tasks that are grouped', async () =
   }
   assert.deepEqual(listed.toSorted(), [array.id, ...ids].toSorted());
 });
+
+test('a filter and a sort order apply to all pages, and the export has every match', async () => {
+  const names = Array.from({ length: 1200 }, (_, at) => `train-${at}`);
+  for (const part of [names.slice(0, 600), names.slice(600)])
+    await post('tasks/batch', { tasks: part.map((name) => ({ ...parked, name })) });
+  const unnamed = await post('tasks', { ...parked, command: ['python3', 'needle.py'] });
+  const found = async (query: string) => (await read(query)).jobs.map((it) => it.name ?? it.id);
+  assert.deepEqual(await found('filter=trai&sort=task&page_size=2&page=2'), names.slice(2, 4));
+  assert.deepEqual(await found('filter=name:train-&sort=-task&page_size=1'), ['train-1199']);
+  for (const word of ['needle', unnamed.id.slice(0, 12)])
+    assert.deepEqual(await found(`filter=${word}`), [unnamed.id]);
+  assert.equal((await read('filter=train+-name:-1')).total_items, 889);
+  assert.deepEqual((await read('filter=node:ri')).jobs, (await read('node=rig')).jobs);
+  const all = await get<{ items: LiveJobView[] }>('jobs?filter=train&sort=task');
+  assert.deepEqual(
+    all.items.map(({ name }) => name),
+    names,
+  );
+  const { status, text } = await client.call('GET', '/api/v1/jobs?filter=tmep:1', { key });
+  assert.equal(status, 400);
+  assert.match(text, /unknown field tmep/);
+});
+
+test('a filter does not reveal a command that the reader may not see', async () => {
+  const viewer = await cluster.key('viewer');
+  const { json } = await client.call('GET', '/api/v1/jobs?filter=needle', { key: viewer });
+  assert.equal(json.data['total'], 0);
+});

@@ -1,9 +1,13 @@
 /** HTTP routes that submit tasks, stream the task list and receive standard input. */
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { filterLengthMax } from '../../../lib/list-query.ts';
 import { definedFields } from '../../../lib/pick.ts';
-import { Count, optional, Type } from '../../../lib/schema.ts';
-import { authenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { Count, optional, type Static, Type } from '../../../lib/schema.ts';
+import {
+  type AuthenticatedCaller,
+  authenticatedCaller,
+} from '../../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../../platform/http/api/endpoint.ts';
 import type { App } from '../../../platform/http/app-types.ts';
 import { success } from '../../../platform/http/envelope.ts';
@@ -19,7 +23,7 @@ import {
 import { streamingRoutes } from '../../../platform/http/streams.ts';
 import { PolicyWarnings, Spec, Task, taskFilter } from '../api/tasks.ts';
 import type { FileOperations } from '../controller/files.ts';
-import type { LiveTaskOperations } from '../controller/live-tasks.ts';
+import type { LiveTaskOperations, Selection } from '../controller/live-tasks.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskFilterOf } from '../controller/tasks.ts';
 import { TaskRetry } from '../model/retry-changes.ts';
@@ -44,18 +48,41 @@ export const SubmitHeaders = Type.Object({
 });
 
 const TasksQuery = Type.Object({ ...taskFilter, ...pageFields, ...liveFields }, closed);
-const JobsQuery = Type.Object(
-  {
-    ...TasksQuery.properties,
-    ...optional({
-      kind: Type.Enum(['array', 'replica'], {
-        description: 'list only job arrays, or only replicas',
-      }),
-      program: Type.String({ maxLength: 64, description: 'list the workers of this program' }),
-    }),
-  },
-  closed,
-);
+const jobFilter = optional({
+  kind: Type.Enum(['array', 'replica'], { description: 'list only job arrays, or only replicas' }),
+  program: Type.String({ maxLength: 64, description: 'list the workers of this program' }),
+  schedule: Type.String({
+    maxLength: 64,
+    description: 'list the runs of the schedule with this id',
+  }),
+  filter: Type.String({
+    maxLength: filterLengthMax,
+    description: 'terms that a row must match, such as `train took>60000`',
+  }),
+  sort: Type.String({
+    maxLength: 32,
+    description: 'a column, such as `took`, with a leading `-` for descending order',
+  }),
+});
+const JobsQuery = Type.Object({ ...TasksQuery.properties, ...jobFilter }, closed);
+
+/** Each page costs a read of the whole history, so pages are large. */
+const searchPageSize = 10_000;
+const SearchQuery = Type.Object({ ...taskFilter, ...jobFilter, page: pageFields.page }, closed);
+
+function selectionOf(
+  { principal: { id, actor, role } }: AuthenticatedCaller,
+  query: Static<typeof SearchQuery>,
+  size: number,
+): Omit<Selection, 'list'> {
+  const { kind, program, schedule: scheduleId, filter, sort, page } = query;
+  return {
+    reader: { principal: { id, actor, role } },
+    filter: { ...taskFilterOf(query), ...definedFields({ kind, program, scheduleId }) },
+    ...((filter ?? sort) !== undefined && { search: definedFields({ filter, sort }) }),
+    page: { offset: (page - 1) * size, limit: size },
+  };
+}
 
 const streams = [
   {
@@ -148,23 +175,37 @@ export function taskStreams(app: App, live: LiveTaskOperations, stopping: AbortS
     };
     app.get(`/stream/${list}`, { schema }, async (request, reply) => {
       const { query } = request;
-      const { page, page_size: size, limit: framesMax = Number.POSITIVE_INFINITY } = query;
+      const { page_size: size, limit: framesMax = Number.POSITIVE_INFINITY } = query;
       const caller = authenticatedCaller(request.caller);
-      const { id, actor, role } = caller.principal;
-      const selection = {
-        list,
-        reader: { principal: { id, actor, role } },
-        filter: {
-          ...taskFilterOf(query),
-          ...definedFields({ kind: query.kind, program: query.program }),
-        },
-        page: { offset: (page - 1) * size, limit: size },
-      };
+      const selection = { list, ...selectionOf(caller, query, size) };
       return await sendLive({ request, reply, stopping, framesMax }, (follower, signal) =>
         live.follow(caller, selection, lastIdOf(request), follower, signal),
       );
     });
   }
+}
+
+/** Registers `/jobs`, from which the console exports its list. */
+export function jobSearchRoute(app: App, live: LiveTaskOperations): void {
+  const schema = {
+    ...routeMetadata(
+      'tasks',
+      'List all jobs that match a filter',
+      'viewer',
+      `The rows of \`/stream/jobs\`, ${searchPageSize} on each page.`,
+    ),
+    querystring: SearchQuery,
+    response: jsonResponses(
+      200,
+      Type.Object({ items: Type.Array(Type.Unsafe<object>({ type: 'object' })), total: Count }),
+    ),
+  };
+  app.get('/jobs', { schema }, async (request) => {
+    const caller = authenticatedCaller(request.caller);
+    const selection = selectionOf(caller, request.query, searchPageSize);
+    const { items, total } = await live.search(caller, { list: 'jobs', ...selection });
+    return success(request, { items: [...items], total });
+  });
 }
 
 function retryRoute(app: App, tasks: TaskOperations): void {

@@ -42,6 +42,7 @@ export const Schedule = namedObject('Schedule', {
   skipped: Count,
   last_task_id: nullable(Type.String()),
   last_state: nullable(Type.String({ description: 'state of the last task' })),
+  last_at: Type.Optional({ ...Time, description: 'when the last task was created' }),
   owner: Type.String(),
   command: Texts,
   service: Type.Optional(

@@ -203,7 +203,7 @@ function comparable({
 
 function viewOf(
   schedule: ScheduleRecord,
-  { nextAt, runs, skipped, last }: ScheduleProgress,
+  { nextAt, runs, skipped, last, lastAt }: ScheduleProgress,
   wallNow: number,
 ): ScheduleView {
   const { id, spec, cron, zone, overlap, missed, owner } = schedule;
@@ -221,6 +221,7 @@ function viewOf(
     next_at: isoTimeOrNull(schedule.isPaused ? null : (nextAt ?? nextRun(schedule, wallNow))),
     last_task_id: last?.taskId ?? null,
     last_state: last?.state ?? null,
+    ...(lastAt !== undefined && { last_at: isoTime(lastAt) }),
     command: spec.command,
     ...(spec.copy_of !== undefined && { service: spec.copy_of }),
     created_at: isoTime(schedule.createdAt),
@@ -242,6 +243,7 @@ const summaryFields = [
   'skipped',
   'last_task_id',
   'last_state',
+  'last_at',
   'created_at',
 ] as const;
 

@@ -200,11 +200,12 @@ export class Schedules implements Reconciler {
   stepsForBatch(_at: Moment, { inserts, updates }: Batch): readonly Step[] {
     if (this.#schedules.size === 0) return [];
     const changed = new Map<string, ScheduleProgress>();
-    for (const { id: taskId, group, state } of [...inserts, ...updates]) {
+    for (const { id: taskId, group, state, createdAt } of [...inserts, ...updates]) {
       if (!group || !this.find(group.id)) continue;
       const before = changed.get(group.id) ?? this.progressOf(group);
       const progress = withRunState(before, group.generation, taskId, state);
-      if (progress !== before) changed.set(group.id, progress);
+      const time = progress.last?.taskId === taskId && { lastAt: createdAt };
+      if (progress !== before) changed.set(group.id, { ...progress, ...time });
     }
     return [...changed].map(([id, progress]) => this.#progress.put(id, progress));
   }

@@ -39,6 +39,8 @@ export interface ScheduleProgress {
   readonly runs: number;
   readonly skipped: number;
   readonly last: { readonly taskId: string; readonly state: TaskState } | null;
+  /** When the task of `last` was created. */
+  readonly lastAt?: number;
   /** The runs that have become due since the last success, whether they started or were skipped. */
   readonly owed?: { readonly sinceAt: number; readonly runs: number } | undefined;
   /** The last run that failed or timed out, until a later one succeeds. */

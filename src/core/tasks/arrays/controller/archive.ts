@@ -1,17 +1,27 @@
 /** Streams the stdout, stderr and output files of a job array's tasks as a ZIP archive. */
+
 import { Readable } from 'node:stream';
 import { crc32, deflateRawSync, inflateRawSync } from 'node:zlib';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { OutputTail } from '../../../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import { isTerminal } from '../../../../domain/tasks/states.ts';
+import { csvLine } from '../../../../lib/csv.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { printable } from '../../../../lib/printable.ts';
 import { PortableNames, type ZipFile, zipEnd, zipEntry, zipHeader } from '../../../../lib/zip.ts';
 import type { Store } from '../../../../platform/store/ports.ts';
 import type { Blobs } from '../../../task-files/ports/blobs.ts';
 import { resultsMax } from '../limits.ts';
-import { type ArrayProgress, type ArrayRecord, indexOf, positionOfIndex } from '../model/array.ts';
+import {
+  type ArrayProgress,
+  type ArrayRecord,
+  indexOf,
+  positionOfIndex,
+  valuesOf,
+} from '../model/array.ts';
+import type { ArrayStreams } from './streams.ts';
+import { IncompleteLog, openWholeLog, type ReadLog } from './whole-log.ts';
 
 /** The consumer of the archive's bytes. */
 export interface ArchiveReader {
@@ -28,15 +38,16 @@ type Open = () => Promise<Content | undefined>;
 export interface ArrayArchiveDeps {
   readonly store: Pick<Store, 'elements'>;
   readonly blobs: Pick<Blobs, 'get'>;
+  readonly arrays: { readonly streams: Pick<ArrayStreams, 'itemsAt'> };
+  readonly readLog: ReadLog;
   /** Returns the name of an element's directory in the archive. */
   directoryOf(task: TaskRecord): string;
 }
 
 /**
  * Writes a job array as one ZIP archive, with a directory per element that holds its output files,
- * stdout and stderr. The last file, MISSING.txt, lists anything that could not be included. Content
- * is streamed, so memory use is only a few bytes per file. Resolves with the ids of the tasks whose outputs
- * are all included.
+ * stdout and stderr. items.csv has the values of each directory, and MISSING.txt lists anything that could
+ * not be included. Content is streamed, so memory use is only a few bytes per file.
  */
 export async function writeArrayArchive(
   deps: ArrayArchiveDeps,
@@ -57,10 +68,14 @@ export async function writeArrayArchive(
   };
   for (let after = array.first - 1; ; ) {
     const tasks = await deps.store.elements(array.id, { by: 'index', after, limit: resultsMax });
+    const positionOf = (task: TaskRecord) => positionOfIndex(array, task.group?.index ?? 0);
+    const items = await deps.arrays.streams.itemsAt(array, tasks.map(positionOf));
     for (const task of tasks) {
       after = task.group?.index ?? after;
       skipTo(positionOfIndex(array, after));
-      await addElement(archive, deps, task);
+      const directory = deps.directoryOf(task);
+      archive.noteItem(directory, task.state, valuesOf(items.get(positionOf(task))));
+      await addElement(archive, deps, task, directory);
     }
     if (tasks.length < resultsMax) break;
   }
@@ -77,11 +92,11 @@ function range(array: ArrayRecord, start: number, end: number): string {
 
 async function addElement(
   archive: Archive,
-  { blobs, directoryOf }: ArrayArchiveDeps,
+  { blobs, readLog }: ArrayArchiveDeps,
   task: TaskRecord,
+  directory: string,
 ): Promise<void> {
   const { id, state, reason, outcome, endedAt } = task;
-  const directory = directoryOf(task);
   const isWaiting = state === 'queued' ? task.attempt === 0 : state === 'assigned' && task.bundle;
   if (isWaiting) return archive.noteMissing(directory, 'not started');
   if (!isTerminal(state)) return archive.noteMissing(directory, `still ${state}`);
@@ -97,21 +112,16 @@ async function addElement(
     const entry = { name: `${directory}/${names.assign(name)}`, mode: mode & 0o777 };
     const problem = await archive.add({ ...entry, changedAt }, open);
     if (problem !== undefined) archive.noteMissing(`${directory}/${name}`, problem);
+    return problem === undefined;
   };
   for (const stream of ['stdout', 'stderr'] as const) {
     const { size_bytes: size, tail_base64: tail }: OutputTail = outcome?.[stream] ?? noOutput;
     if (size === 0) continue;
     const bytes = Buffer.from(tail, 'base64');
-    const isComplete = bytes.length >= size;
-    await add(isComplete ? `${stream}.txt` : `${stream}-end.txt`, 0o644, async () =>
-      Readable.from(bytes),
-    );
-    if (isComplete) continue;
-    const all = `muster tasks logs ${id} --${stream}`;
-    archive.noteMissing(
-      `${directory}/${stream}.txt`,
-      `too large (${size} bytes), so only the tail is included; for the full output run: ${all}`,
-    );
+    const openTail = async () => Readable.from(bytes);
+    const openWhole = async () => openWholeLog(readLog, task, stream, size);
+    if (!(await add(`${stream}.txt`, 0o644, bytes.length >= size ? openTail : openWhole)))
+      await add(`${stream}-end.txt`, 0o644, openTail);
   }
   const { times = [], links = [], omitted } = outcome?.output_metadata ?? {};
   for (const [at, { path, sha256, mode = 0o644 }] of (outcome?.outputs ?? []).entries())
@@ -138,6 +148,7 @@ class Archive {
   readonly #reader: ArchiveReader;
   readonly #directory = new CompressedBuffer();
   readonly #missing = new CompressedBuffer();
+  readonly #items = new CompressedBuffer();
   #offset = 0;
   #count = 0;
 
@@ -156,20 +167,44 @@ class Archive {
     if (what !== '') this.#missing.add(Buffer.from(`${printable(what)}: ${printable(why)}\n`));
   }
 
+  /** Adds a line to items.csv, with one column for each value. Does nothing without values. */
+  noteItem(directory: string, state: string, values: readonly string[]): void {
+    if (values.length === 0) return;
+    if (this.#items.sizeBytes === 0) {
+      const names = values.map((_, at) => (values.length === 1 ? 'value' : `value ${at + 1}`));
+      this.#items.add(Buffer.from(csvLine(['directory', 'state', ...names])));
+    }
+    // A negative number is not a formula.
+    const cells = values.map((value) => (String(Number(value)) === value ? Number(value) : value));
+    this.#items.add(Buffer.from(csvLine([directory, state, ...cells])));
+  }
+
   /** Adds a file. Resolves with undefined on success, or with the reason for omitting the file. */
   async add(
     entry: Pick<ZipFile, 'name' | 'mode' | 'changedAt'>,
     open: Open,
   ): Promise<string | undefined> {
     if (this.isFull) return 'there are too many files for one archive';
-    return (await this.#add(entry, open)) ? undefined : 'no longer stored';
+    const offset = this.#offset;
+    try {
+      return (await this.#add(entry, open)) ? undefined : 'no longer stored';
+    } catch (error) {
+      // A file that has been sent in part cannot be withdrawn.
+      if (!(error instanceof IncompleteLog) || this.#offset !== offset) throw error;
+      return 'its node is unreachable or no longer has all of it, so only its end is included';
+    }
   }
 
-  /** Writes MISSING.txt and the central directory. `at` is the file's mtime in wall-clock ms. */
+  /** Writes the two lists and the central directory. `at` is the file's mtime in wall-clock ms. */
   async end(at: number): Promise<void> {
-    if (this.#missing.sizeBytes > 0) {
-      const entry = { name: 'MISSING.txt', mode: 0o644, changedAt: at };
-      await this.#add(entry, async () => Readable.from(this.#missing.all()));
+    for (const [name, list] of [
+      ['items.csv', this.#items],
+      ['MISSING.txt', this.#missing],
+    ] as const) {
+      if (list.sizeBytes > 0)
+        await this.#add({ name, mode: 0o644, changedAt: at }, async () =>
+          Readable.from(list.all()),
+        );
     }
     const directory = { offset: this.#offset, sizeBytes: this.#directory.sizeBytes };
     for (const chunk of this.#directory.all()) await this.#send(chunk);

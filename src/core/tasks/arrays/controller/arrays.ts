@@ -245,6 +245,12 @@ export class JobArrays implements Reconciler {
     this.#markDue(array);
   }
 
+  /** Deletes the record of an array that has ended. */
+  async remove(array: ArrayRecord, commit: AuditedCommit): Promise<void> {
+    await commit.commit(this.#store, [], this.#deletionsOf([array]));
+    this.streams.deleteOrphans();
+  }
+
   /** Cancels single elements, whether or not they have a task. Unknown indexes are ignored. */
   async skip(array: ArrayRecord, indexes: readonly number[], commit: AuditedCommit): Promise<void> {
     const added = [...new Set(indexes)].filter((index) => {

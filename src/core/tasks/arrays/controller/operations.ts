@@ -34,6 +34,7 @@ import { checkFields } from '../../admission/steps.ts';
 import { waitMsMax } from '../../api/tasks.ts';
 import type { BlobAccess } from '../../controller/blob-access.ts';
 import type { FileOperations } from '../../controller/files.ts';
+import type { LogOperations } from '../../controller/logs/logs.ts';
 import type { Queue } from '../../controller/queue.ts';
 import { restartTasks } from '../../controller/restart.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
@@ -64,6 +65,7 @@ import { hasPlaceholder } from '../model/placeholders.ts';
 import type { ArrayItem } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
 import { endStateOf, type JobArrays } from './arrays.ts';
+import { definitionOf } from './definition.ts';
 import { checkItems, ElementChecks } from './element-checks.ts';
 import { listElements, readActivity } from './inspection.ts';
 import { ItemUploads } from './item-uploads.ts';
@@ -71,6 +73,7 @@ import { findLostOutputs, retryOf } from './lost-outputs.ts';
 import { smallFileReader } from './small-files.ts';
 import { StartBarrier } from './start-barrier.ts';
 import type { InputStorage } from './streams.ts';
+import type { ReadLog } from './whole-log.ts';
 
 /** The fields of a job array that every viewer may see. */
 const summaryFields = [
@@ -100,6 +103,7 @@ export interface ArrayOperationsDeps {
   readonly arrays: JobArrays;
   readonly storage: InputStorage;
   readonly tasks: TaskOperations;
+  readonly logs: Pick<LogOperations, 'read'>;
   readonly store: Store;
   readonly clock: Clock;
   readonly blobs: Pick<Blobs, 'get' | 'stat'>;
@@ -241,6 +245,22 @@ export class ArrayOperations {
       const items = await this.#deps.arrays.streams.itemsAt(array, listed);
       return { inputs: replaceableInputs(inputsOf(array, items.values())) };
     },
+    definition: ({ id, index }, { caller }) => {
+      const array = this.#find(id);
+      this.#deps.access.require(caller, 'task.readSpec', array);
+      return definitionOf(this.#deps.arrays.streams, array, index);
+    },
+    previewRemoval: ({ id }, { caller }) =>
+      this.#deps.tasks.previewRemovalOfElements(this.#findEnded(caller, id).id),
+    remove: async ({ id, ...acceptance }, { caller, commit }) => {
+      const array = this.#findEnded(caller, id);
+      const view = this.#view(array);
+      await this.#deps.tasks.removeElements(caller, array.id, acceptance, async () => {
+        // A retry may have started during the checks.
+        await this.#deps.arrays.remove(this.#findEnded(caller, array.id), commit);
+      });
+      return view;
+    },
     cancel: async ({ id }, { caller, commit }) => {
       const array = this.#findForUpdate(caller, id);
       if (this.#deps.arrays.progressOf(array).endedAt !== null) throw hasEnded(array);
@@ -339,7 +359,8 @@ export class ArrayOperations {
       return isByNode && node !== null ? nodes.assign(node) : String(index);
     };
     const write = async (reader: ArchiveReader) => {
-      const deps = { ...this.#deps, directoryOf };
+      const readLog: ReadLog = (...args) => this.#deps.logs.read(caller, ...args);
+      const deps = { ...this.#deps, directoryOf, readLog };
       await writeArrayArchive(deps, array, arrays.progressOf(array), reader);
     };
     const read = async (reader: ArchiveReader) =>
@@ -543,6 +564,14 @@ export class ArrayOperations {
     const array = this.#find(id);
     this.#deps.access.require(caller, 'array.manage', array);
     return array;
+  }
+
+  #findEnded(caller: AuthenticatedCaller, id: string): ArrayRecord {
+    const array = this.#findForUpdate(caller, id);
+    if (!this.#deps.arrays.unfinished().includes(array)) return array;
+    throw new MusterError('CONFLICT', `job array ${array.id} has not ended`, {
+      suggestion: `cancel it first: muster tasks cancel ${array.id}`,
+    });
   }
 
   #view(array: ArrayRecord): JobArrayView {

@@ -56,3 +56,19 @@ test('failures have one cause if they differ in a part of the item, also in thei
   }));
   assert.equal(groupFailures(failures).length, 1);
 });
+
+test('a group reports whether its failures have the same message', () => {
+  const areIdentical = (...errors: string[]) =>
+    groupFailures(
+      errors.map((stderr, index) => ({
+        index,
+        taskId: 't',
+        values: [],
+        exitCode: 1,
+        reason: '',
+        stderr,
+      })),
+    ).map((group) => group.is_identical);
+  assert.deepEqual(areIdentical('HTTP Error 404', 'HTTP Error 500'), [false]);
+  assert.deepEqual(areIdentical('HTTP Error 404', 'retrying\nHTTP Error 404'), [true]);
+});

@@ -30,6 +30,8 @@ export function groupFailures(failures: readonly Failure[]) {
       reason: group[0]?.reason ?? '',
       last_error: lastErrorOf(group[0]?.stderr ?? ''),
       count: group.length,
+      is_identical:
+        new Set(group.map((it) => `${it.reason}\n${lastErrorOf(it.stderr)}`)).size === 1,
       examples: group
         .slice(0, examplesMax)
         .map(({ index, taskId }) => ({ index, task_id: taskId })),

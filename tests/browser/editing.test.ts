@@ -1,0 +1,260 @@
+/** Browser tests for correcting work, for complete lists, and for edits that must not be lost. */
+import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
+import { test } from 'node:test';
+import { until } from '../support/until.ts';
+import { nextFrame, overflowFindings, showPath } from './page-checks.ts';
+import { openConsole } from './test-browser.ts';
+
+const { muster, page, pageErrors } = await openConsole('127.0.6.62');
+const dialog = page.getByRole('dialog');
+const panel = page.getByRole('complementary');
+const button = (name: string) => page.getByRole('button', { name, exact: true });
+const confirm = (name: string) => dialog.getByRole('button', { name, exact: true }).click();
+const list = async (...words: string[]) =>
+  JSON.parse(await muster.muster(...words, '--format', 'json'));
+const detach = async (...words: string[]) =>
+  (await muster.muster('run', '--detach', ...words)).trim();
+
+async function assertFitsPhone(): Promise<void> {
+  await page.setViewportSize({ width: 390, height: 844 });
+  await nextFrame(page);
+  assert.deepEqual(await overflowFindings(page, 'html'), []);
+  await page.setViewportSize({ width: 1440, height: 900 });
+}
+
+test('a schedule is edited, keeps the settings that have no field, and lists its runs', async () => {
+  await muster.muster(
+    'run',
+    '--every',
+    '0 3 * * *',
+    '--zone',
+    'Asia/Tokyo',
+    '--name',
+    'tokyo',
+    '--env',
+    'KEPT=yes',
+    '--',
+    'echo',
+    'old',
+  );
+  await showPath(page, '/schedules');
+  await page.getByText(/\w{3} \d+ \w+, 03:00 Asia\/Tokyo/).waitFor();
+  await button('Edit…').click();
+  assert.equal(await dialog.getByLabel('Command').inputValue(), 'echo old');
+  await dialog.getByLabel('Command').fill('printenv KEPT');
+  await dialog.getByLabel('Frequency').selectOption('Every Sunday at 03:00');
+  await assertFitsPhone();
+  await confirm('Save');
+  await page.getByRole('row', { name: /tokyo printenv KEPT 0 3 \* \* 0/ }).waitFor();
+  await button('Run now').click();
+  await page.getByRole('row', { name: /completed/ }).waitFor();
+  await assertFitsPhone();
+  await page.getByRole('link', { name: 'All runs' }).click();
+  await page.getByRole('link', { name: 'tokyo' }).click();
+  await page.getByRole('log').getByText('yes').waitFor();
+});
+
+test('a correction replaces a waiting task, and closing the form keeps the filter', async () => {
+  const id = await detach(
+    '--name',
+    'parked',
+    '--on',
+    'nowhere',
+    '--queue-if-unsatisfiable',
+    '--',
+    'echo',
+    'ran',
+  );
+  await showPath(page, `/tasks/${id}?q=park&attempt=2`);
+  await button('Edit and run…').click();
+  await panel.getByLabel('Node', { exact: true }).fill('');
+  await assertFitsPhone();
+  await button('Submit').click();
+  await page.getByRole('log').getByText('ran').waitFor();
+  await page.getByRole('row', { name: /parked cancelled/ }).waitFor();
+  await page.getByRole('link', { name: 'Submit task' }).click();
+  await panel.getByLabel('Command').fill('true');
+  await panel.getByLabel('Node', { exact: true }).fill('nowhere');
+  await button('Submit').click();
+  await panel.getByRole('alert').getByText('“Wait until a suitable node joins”').waitFor();
+  await panel.getByLabel('Node', { exact: true }).fill('');
+  await button('Close').click();
+  assert.equal(new URL(page.url()).search, '?q=park');
+});
+
+test('a sweep is corrected, repaired through an element, and deleted', async () => {
+  await showPath(page, '/tasks/new');
+  await panel.getByLabel('Command').fill('echo HTTP Error {} >&2; exit 1');
+  await panel.getByLabel('Values for {}').fill('404\n500');
+  await button('Submit').click();
+  await page.getByText('similar failures, for example').waitFor();
+  await page.getByText(/^Took/).waitFor();
+  await assertFitsPhone();
+  const path = new URL(page.url()).pathname;
+  await page.getByRole('region', { name: 'Failures' }).getByRole('link', { name: '#2' }).click();
+  await panel.getByText('Element #2 of').waitFor();
+  await button('Edit and run…').click();
+  assert.equal(await panel.getByLabel('Values for {}').inputValue(), '500');
+  await page.goBack();
+  await button('Run again').click();
+  await page.getByRole('group', { name: /4 attempts, 2 repeated$/ }).waitFor();
+  await page.getByRole('link', { name: 'Edit and run…' }).click();
+  assert.equal(await panel.getByLabel('Command').inputValue(), 'echo HTTP Error {} >&2; exit 1');
+  await panel.getByLabel('Command').fill('echo {}');
+  await button('Submit').click();
+  await page.getByText('2 of 2 done').waitFor();
+  await showPath(page, path);
+  await button('Delete…').click();
+  await confirm('Delete');
+  await page.waitForURL(/\/tasks$/);
+  assert.equal((await list('arrays', 'list')).length, 1);
+});
+
+test('the task list sorts, exports all pages, and shows the refusal of a bulk action', async () => {
+  const source = await detach('--name', 'source', '--output', 'a', '--', 'touch', 'a');
+  const parked = ['--on', 'nowhere', '--queue-if-unsatisfiable'];
+  await detach(...parked, '--input', `${source}:a`, '--', 'true');
+  const array = await detach(...parked, '--array', '1-60', '--', 'true');
+  await showPath(page, `/tasks?q=array:${array}`);
+  await page.getByText('Page 1 of 2').waitFor();
+  const saving = page.waitForEvent('download');
+  await button('CSV').click();
+  assert.equal((await readFile(await (await saving).path(), 'utf8')).trim().split('\n').length, 61);
+  await showPath(page, '/tasks?q=state:completed');
+  const heading = page.getByRole('columnheader', { name: /Task/ }).getByRole('button');
+  for (const first of ['echo {}', 'tokyo']) {
+    await heading.click();
+    await page.locator('tbody tr').first().filter({ hasText: first }).waitFor();
+  }
+  // The tooltip of the heading covers the first rows.
+  await page.getByLabel('Select source').press('Space');
+  await button('Delete…').click();
+  await confirm('Delete');
+  await dialog.getByText('still needs the outputs of this task').waitFor();
+  await assertFitsPhone();
+  await confirm('Back');
+  await heading.click();
+});
+
+test('labels, regions and empty volumes have controls', async () => {
+  const [{ name }] = await list('nodes', 'list');
+  await showPath(page, `/nodes/${name}`);
+  await page.getByRole('main').getByText('More', { exact: true }).click();
+  await button('Labels…').click();
+  await dialog.getByLabel('Labels').fill('rack 2');
+  await confirm('Save');
+  await dialog.getByText('must be NAME=VALUE').waitFor();
+  await dialog.getByLabel('Labels').fill('rack=2');
+  await assertFitsPhone();
+  await confirm('Save');
+  await page.getByText('· rack=2').waitFor();
+  await showPath(page, '/hardware?q=tmep>50');
+  await page.getByText('tmep is not a field').waitFor();
+
+  await showPath(page, '/memory');
+  await button('Allocate…').click();
+  await dialog.getByLabel('Size').fill('8m');
+  await confirm('Allocate');
+  await button('Free…').waitFor();
+  await assertFitsPhone();
+  await button('Free…').click();
+  await confirm('Free');
+  await page.getByText('No regions allocated').waitFor();
+
+  await showPath(page, '/volumes');
+  await button('Create volume…').click();
+  await dialog.getByLabel('Name').fill('photos');
+  await until(
+    'the only node is filled in',
+    async () => (await dialog.getByLabel('Node').inputValue()) === name,
+  );
+  await confirm('Create');
+  await page.getByRole('table', { name: 'Volumes and caches' }).getByText('photos').waitFor();
+  await showPath(page, '/usage?by=node');
+  await page.getByRole('row', { name: /^Total/ }).waitFor();
+  await assertFitsPhone();
+});
+
+test('a service’s draft survives another tab, and its other fields follow a change', async () => {
+  const deploy = (...more: string[]) =>
+    muster.muster('deploy', 'web', '--detach', ...more, '--', 'sleep', '1000');
+  await deploy('--env', 'GREETING=one');
+  await showPath(page, '/services/web?tab=change');
+  await panel.getByLabel('Memory').fill('64m');
+  assert.equal(await button('Roll back…').count(), 0);
+  await panel.getByRole('link', { name: 'Logs' }).click();
+  await panel.getByRole('link', { name: 'Edit', exact: true }).click();
+  await deploy('--env', 'GREETING=two');
+  await panel.getByText('The service has changed since').waitFor();
+  assert.equal(await panel.getByLabel('Environment variables').inputValue(), 'GREETING=two');
+  assert.equal(await panel.getByLabel('Memory').inputValue(), '64m');
+  await assertFitsPhone();
+  await button('Discard my edits').click();
+  assert.equal(await panel.getByLabel('Memory').inputValue(), '');
+});
+
+test('each project has its own draft, and its .env keeps a secret', async () => {
+  const compose = page.getByRole('textbox', { name: /^Compose file/ });
+  const variables = page.getByLabel('Variables (.env)');
+  await showPath(page, '/projects/_new');
+  await page.getByLabel('Project name').fill('wiki');
+  await compose.click();
+  await page.keyboard.insertText(
+    '{services: {app: {command: sleep 1000, environment: [TITLE], secrets: [pw]}}, secrets: {pw: {environment: PW}}}',
+  );
+  await variables.fill('TITLE=Old\nPW=hunter2');
+  for (const name of ['Show plan', 'Deploy']) await button(name).click();
+  await page.waitForURL(/projects\/wiki$/);
+  await showPath(page, '/projects/_new');
+  await variables.fill('OTHER=1');
+  await showPath(page, '/projects/wiki?tab=edit');
+  assert.equal(await variables.inputValue(), 'TITLE=Old\nPW=<hidden>');
+  await variables.fill('TITLE=New\nPW=<hidden>');
+  await showPath(page, '/projects/_new');
+  assert.equal(await variables.inputValue(), 'OTHER=1');
+  await showPath(page, '/services/wiki-app?tab=change');
+  await page.getByRole('link', { name: 'edit its Compose file' }).click();
+  await button('Show plan').click();
+  await page.getByRole('region', { name: 'Plan' }).getByText('+ New').waitFor();
+  await assertFitsPhone();
+});
+
+test('replacing a secret needs a confirmation, and a key can act as its creator', async () => {
+  await showPath(page, '/secrets');
+  await button('Set secret…').click();
+  await dialog.getByLabel('Name').fill('wiki_pw');
+  await dialog.getByLabel(/^Value/).fill('other');
+  await dialog.getByText('is used by wiki-app').waitFor();
+  assert.ok(await button('Save').isDisabled());
+  await assertFitsPhone();
+  await dialog.getByLabel('Replace the secret').check();
+  await confirm('Save');
+  await dialog.waitFor({ state: 'detached' });
+  await showPath(page, '/settings/keys');
+  await button('Create API key').click();
+  await dialog.getByLabel('Name').fill('laptop');
+  await assertFitsPhone();
+  await dialog.getByLabel('Acts as').selectOption('caller');
+  await confirm('Create');
+  await confirm('Done');
+  await page.getByRole('row', { name: /@laptop .* user:/ }).waitFor();
+});
+
+test('signing out clears the terminal’s history and all drafts, also in another tab', async () => {
+  const other = await page.context().newPage();
+  await other.goto(`${muster.origin}/tasks/new`);
+  await other.getByLabel('Command').fill('TOKEN=abc123');
+  await showPath(page, '/terminal');
+  await page.locator('.xterm-rows').getByText('muster>').waitFor();
+  await page.keyboard.type('status abc123\n');
+  const stored = () => page.evaluate<string>('JSON.stringify(localStorage)');
+  await until('the line is saved', async () => (await stored()).includes('abc123'));
+  const reloads = [page, other].map((it) => it.waitForEvent('load'));
+  await button('Sign out').click();
+  await Promise.all(reloads);
+  assert.doesNotMatch(await stored(), /abc123/);
+  await page.goto(await muster.signinLink());
+  assert.equal(await other.getByLabel('Command').inputValue(), '');
+  assert.deepEqual(pageErrors, []);
+});
