@@ -183,6 +183,8 @@ class RunningGateway {
       case 'routes':
         this.#updateRoutes(message.routes);
         break;
+      case 'rules':
+        return this.#gateway?.setRules(message.routes);
       case 'own_certificates':
         this.#customCertificates = message.own;
         this.#gateway?.setCustomCertificates(message.own);

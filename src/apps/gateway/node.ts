@@ -255,7 +255,8 @@ export class NodeGateway {
     this.#deps.projectsChanged?.(this.#routes.projects ?? []);
     void this.#enqueue(async () => {
       const routes = this.#currentRoutes();
-      if (this.#current !== null) this.#current.send({ kind: 'routes', routes });
+      for (const gateway of this.#all)
+        gateway.send({ kind: gateway === this.#current ? 'routes' : 'rules', routes });
       const isUnused =
         routes.services.length === 0 && !routes.links?.length && !routes.projects?.length;
       if (isUnused && !this.#carriesShares) return await this.#retire(routes);

@@ -101,6 +101,8 @@ export type ToGateway =
       readonly routes: ServiceRoutes;
       readonly access: AccessTable;
     }
+  /** For a gateway that drains, and so takes only the rules of access from the routes. */
+  | { readonly kind: 'rules'; readonly routes: ServiceRoutes }
   | { readonly kind: 'access'; readonly access: AccessTable }
   | { readonly kind: 'credentials'; readonly credentials: TlsCredentials }
   | { readonly kind: 'routes'; readonly routes: ServiceRoutes }

@@ -392,6 +392,24 @@ for (const [how, { role = 'admin', signIn, end }] of Object.entries(endings))
     for (const [kind, { isOpen }] of opened) assert.equal(isOpen, !refused.has(kind), kind);
   });
 
+test('a gateway that drains ends a WebSocket when its service admits fewer users', async (t) => {
+  const user = newName();
+  await cluster.login(user, 'viewer');
+  const subject = { user, service: newName(), headers: await credentials.login(user) };
+  await api('POST services', { name: subject.service, spec, auth: { role: 'viewer' } });
+  const processes = await startProcesses(t, subject);
+  const connection = await connections['a WebSocket through the gateway']?.(subject, processes);
+  const drained = processes.gateway.retire(false);
+  processes.passFiveSeconds();
+  assert.equal(connection?.isOpen, true);
+  const { id = '' } = cluster.services.find(subject.service) ?? {};
+  const auth = { service_id: id, rule: { users: ['owner'] } };
+  processes.gateway.setRules({ services: [{ name: 'web', replicas: [], auth }] });
+  processes.passFiveSeconds();
+  await drained;
+  await until('the WebSocket ends', () => !connection.isOpen);
+});
+
 test('every kind of connection has been ended', () => {
   assert.deepEqual(ended, new Set(Object.keys(connections)));
 });

@@ -374,6 +374,20 @@ export class Gateway {
     for (const name of this.replicas.localServiceNames) void this.#contextFor(name);
   }
 
+  /** Applies only who may use each service. Unlike `setRoutes`, this opens no port. */
+  setRules({ services: latest, is_tunnel_only: isTunnelOnly = false }: ServiceRoutes): void {
+    const rules = new Map(latest.map(({ name, auth }) => [name, auth]));
+    const services = this.#routes.services.map(({ auth: before, ...route }) => {
+      const auth = rules.has(route.name) ? rules.get(route.name) : before;
+      return { ...route, ...(auth && { auth }) };
+    });
+    this.#isTunnelOnly ||= isTunnelOnly;
+    this.#routes = { ...this.#routes, services };
+    this.replicas.setRoutes(this.#routes);
+    this.#modelRoutes = services.filter(({ models }) => models !== undefined);
+    this.#open.invalidate();
+  }
+
   /** Sets the custom certificates. They apply to new connections. */
   setCustomCertificates({ certificates, acme_thumbprint: thumbprint }: CustomCertificates): void {
     this.#acmeThumbprint = thumbprint;
