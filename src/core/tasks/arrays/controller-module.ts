@@ -29,7 +29,7 @@ export function arraysModule(
 ) {
   const arrays = new JobArrays(store, () => later().queue.wake(), notifications, {
     roomFor: (array) => later().arrayStorage.roomFor(array),
-    setDiskWanted: (isWanted) => later().arrayStorage.setDiskWanted(isWanted),
+    setDiskWanted: (bytes) => later().arrayStorage.setDiskWanted(bytes),
     holdsOutputs: (id, endedAt) => later().arrayStorage.holdsOutputs(id, endedAt),
     scan: () => later().arrayStorage.scan(),
     onSpent: (owner, hashes) => later().arrayStorage.onSpent(owner, hashes),

@@ -356,6 +356,17 @@ test('a lookup does not keep a fetched output on a full disk', async () => {
   assert.deepEqual(await run(hourMs), ['oldest', 'unfetched'], 'these are the only copies');
 });
 
+test('a paused job array evicts files only if that lets it continue', async () => {
+  const { retention, blobs, run } = await overflowingStore({});
+  const usage = { ...blobs.usage, bytes: 0, diskBytes: 20 * sizeBytes, freeBytes: 2 * sizeBytes };
+  Object.defineProperty(blobs, 'usage', { value: usage });
+  const stored = await run(1000);
+  retention.setDiskWanted(200 * sizeBytes);
+  assert.deepEqual(await run(hourMs), stored);
+  retention.setDiskWanted(1.5 * sizeBytes);
+  assert.equal((await run(hourMs)).length, stored.length - 1);
+});
+
 test('a new fetched output makes room for an upload, unless a running task has stored it too', async () => {
   const { retention, blobs, run, running, unreported } = await overflowingStore({});
   const [, , { sha256 } = assert.fail()] = await blobs.list();

@@ -153,7 +153,7 @@ export class Retention {
   #holders: Holders = { scannedAt: 0, taskIds: [], works: new Set(), pausedOwners: new Set() };
   /** Since when `#risks` has had an entry, in monotonic ms. */
   #warnedMs = Number.POSITIVE_INFINITY;
-  #isDiskWanted = false;
+  #wantedBytes: number | null = null;
   #roomWanted: 'disk' | 'quota' | null = null;
   /** Whether the next round is early, and scans the files in any case. */
   #isHurried = false;
@@ -216,10 +216,10 @@ export class Retention {
     return freeBytes - Math.min(diskBytes * margin.share, margin.bytesMax);
   }
 
-  /** Whether work is waiting for disk space, which justifies deleting replaceable files. */
-  setDiskWanted(isWanted: boolean): void {
-    this.#isDiskWanted = isWanted;
-    if (isWanted) this.#hurry();
+  /** Sets the `roomBytes` for which work is waiting. Replaceable files are deleted if that provides it. */
+  setDiskWanted(bytes: number | null): void {
+    this.#wantedBytes = bytes;
+    if (bytes !== null) this.#hurry();
   }
 
   /**
@@ -454,8 +454,15 @@ export class Retention {
   }
 
   get #isDiskShort(): boolean {
-    const isTight = this.#isDiskWanted || this.roomBytes < 0;
+    const isTight = this.#wantedBytes !== null || this.roomBytes < 0;
     return this.#needsDiskSpace || (isTight && this.#deps.controllerIds().length <= 1);
+  }
+
+  /** One account's large items must not cost others their files, unless that lets the items continue. */
+  #isWorthFreeing(bytes: number): boolean {
+    if (!this.#isDiskShort) return false;
+    const { roomBytes } = this;
+    return this.#needsDiskSpace || roomBytes < 0 || roomBytes + bytes >= (this.#wantedBytes ?? 0);
   }
 
   /** Runs one pruning round. It writes nothing if the limits are unchanged and nothing exceeds them. */
@@ -520,10 +527,12 @@ export class Retention {
         (file.usedAt < settledBefore || isSpent(file) || isInTheWay(file)),
     );
     const bytes = totalBytes(files);
-    const replaceable = selectEvictions(free, (sha256) => !unfetched.has(sha256), {
+    const isReplaceable = (sha256: string) => !unfetched.has(sha256);
+    const freeableBytes = totalBytes(free.filter(({ sha256 }) => isReplaceable(sha256)));
+    const replaceable = selectEvictions(free, isReplaceable, {
       excessBytes: Math.max(
         bytes - this.bytesMax,
-        this.#isDiskShort ? bytes * lowDiskFraction : 0,
+        this.#isWorthFreeing(freeableBytes) ? bytes * lowDiskFraction : 0,
         roomWanted === 'disk' ? totalBytes(free.filter(isSpent)) : 0,
       ),
       expiredBefore: isAgeKnown ? now - ageMsMax : Number.NEGATIVE_INFINITY,
@@ -550,7 +559,7 @@ export class Retention {
     const isRecent = ({ sha256, usedAt }: BlobInfo) =>
       spentAt.has(sha256) && usedAt >= now - releaseMs && usedAt <= now;
     const mayFreeMore = swept.length > 0 || files.some(isRecent);
-    if (mayFreeMore && this.#isDiskWanted && !isLastResort) this.#hurry();
+    if (mayFreeMore && this.#wantedBytes !== null && !isLastResort) this.#hurry();
     const kept = files.flatMap((file) => {
       const output = toDelete.has(file.sha256) ? undefined : unfetched.get(file.sha256);
       return output ? { ...file, ...output } : [];

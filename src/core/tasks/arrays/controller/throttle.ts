@@ -16,8 +16,8 @@ export interface OutputRoom {
 
 export interface OutputStorage {
   roomFor(array: ArrayRecord): OutputRoom;
-  /** Called when the first job array pauses because of the disk, and when the last one continues. */
-  setDiskWanted(isWanted: boolean): void;
+  /** Reports the least free space with which a job array that the disk has paused would continue, or null. */
+  setDiskWanted(bytes: number | null): void;
   /** Whether a job array that has ended has unfetched outputs. Undefined until the next `scan`. */
   holdsOutputs(id: string, endedAt: number): boolean | undefined;
   scan(): Promise<unknown>;
@@ -38,6 +38,8 @@ const pauses = {
   history: ['the history is full of tasks with unfetched outputs', 'fetch or remove earlier ones'],
 } as const;
 
+const itemBytesOf = ({ outputBytes = 0, done }: ArrayProgress) => slack * (outputBytes / done);
+
 function pauseReason(id: string, limit: keyof typeof pauses): string {
   const [cause, remedy] = pauses[limit];
   return `paused: ${cause}; ${remedy}, or run: muster fetch ${id} --follow`;
@@ -47,6 +49,8 @@ export class OutputThrottle {
   readonly #storage: OutputStorage | undefined;
   /** The throttled job arrays, with the limit that has paused them, if any. */
   readonly #throttled = new Map<string, OutputRoom['limit']>();
+  /** The space for one more item, of each job array that the disk has paused. */
+  readonly #wantedBytes = new Map<string, number>();
   #pollAtMs = 0;
 
   constructor(storage?: OutputStorage) {
@@ -96,28 +100,34 @@ export class OutputThrottle {
     const { count } = array;
     const hasUnstarted = waiting.length + count - progress.next + progress.again > 0;
     if (slots === Number.POSITIVE_INFINITY) this.release(array.id);
-    else
-      this.#update(() => this.#throttled.set(array.id, slots === 0 && hasUnstarted ? limit : null));
+    else {
+      const pausedBy = slots === 0 && hasUnstarted ? limit : null;
+      this.#throttled.set(array.id, pausedBy);
+      this.#setWanted(array.id, pausedBy === 'disk' ? itemBytesOf(progress) : undefined);
+    }
     return Math.max(0, free);
   }
 
   /** Call this for a job array that will start no more tasks. */
   release(id: string): void {
-    if (this.#throttled.has(id)) this.#update(() => this.#throttled.delete(id));
+    this.#throttled.delete(id);
+    this.#setWanted(id, undefined);
   }
 
-  #update(change: () => void): void {
-    const wantsDisk = () => this.#throttled.values().some((limit) => limit === 'disk');
-    const before = wantsDisk();
-    change();
-    if (wantsDisk() !== before) this.#storage?.setDiskWanted(!before);
+  #setWanted(id: string, bytes: number | undefined): void {
+    const wanted = this.#wantedBytes;
+    if (wanted.get(id) === bytes) return;
+    if (bytes === undefined) wanted.delete(id);
+    else wanted.set(id, bytes);
+    this.#storage?.setDiskWanted(wanted.size > 0 ? Math.min(...wanted.values()) : null);
   }
 
-  #slotsOf(array: ArrayRecord, { outputBytes = 0, done, failed, cancelled }: ArrayProgress) {
+  #slotsOf(array: ArrayRecord, progress: ArrayProgress) {
+    const { outputBytes = 0, done, failed, cancelled } = progress;
     const unlimited = { slots: Number.POSITIVE_INFINITY, limit: null };
     if (outputBytes === 0 || done === 0 || array.spec.nodes !== undefined) return unlimited;
     const room = this.#storage?.roomFor(array);
-    const fitting = room ? room.bytes / (slack * (outputBytes / done)) : Number.POSITIVE_INFINITY;
+    const fitting = room ? room.bytes / itemBytesOf(progress) : Number.POSITIVE_INFINITY;
     if (!room || fitting >= array.count - done - failed - cancelled) return unlimited;
     return { slots: fitting < 1 ? 0 : Math.ceil(fitting * concurrentFraction), limit: room.limit };
   }

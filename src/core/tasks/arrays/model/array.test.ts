@@ -119,6 +119,15 @@ test('each element completes once and the counts agree, for any order of failure
   );
 });
 
+test('equal outputs of an element count once towards its disk space', () => {
+  const harness = new ArrayHarness(array({ count: 1 }));
+  harness.start();
+  const outputs = ['a', 'a', 'b'].map((sha256, at) => ({ path: `${at}`, sha256, size_bytes: 10 }));
+  const outcome = { exit_code: 0, execution_ms: 1, outputs };
+  harness.turn((turn) => turn.end(0, { state: 'completed', attempt: 1, reason: null, outcome }));
+  assert.equal(harness.progress.outputBytes, 20);
+});
+
 test('an array does not end until every ended task is counted', () => {
   const harness = new ArrayHarness(array({ count: 2 }));
   harness.start();

@@ -394,10 +394,9 @@ export class ArrayTurn {
       ...(isFirst && (attempt > 0 ? { isOpen: true } : blocked)),
     };
     if (state === 'completed') {
-      const outputBytes = (outcome?.outputs ?? []).reduce(
-        (sum, file) => sum + file.size_bytes,
-        counted.outputBytes ?? 0,
-      );
+      // The store keeps equal files once.
+      const sizes = new Map(outcome?.outputs?.map((file) => [file.sha256, file.size_bytes]));
+      const outputBytes = sizes.values().reduce((sum, it) => sum + it, counted.outputBytes ?? 0);
       this.progress = { ...counted, done: done + 1, ...(outputBytes > 0 && { outputBytes }) };
     } else {
       this.#markUnfinished(position);
