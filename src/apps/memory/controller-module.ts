@@ -12,6 +12,7 @@ import { toMusterError } from '../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { dependantsOf } from '../../platform/removals/controller.ts';
+import { Collection, commitWith } from '../../platform/store/controller/collection.ts';
 import { memory as memoryEndpoints } from './api.ts';
 import { Memory } from './controller/memory.ts';
 import { ReplicaRecords } from './controller/replica-records.ts';
@@ -48,20 +49,33 @@ export function memoryModule(
       return others.length === 0 ? (voter?.id ?? null) : null;
     },
   });
-  /** The last report of each node. It outlasts the link, because most removed nodes are offline. */
-  const persistentCounts = new Map<string, number>();
+  /** The last report of each node with such regions. It is stored, because most removed nodes are offline. */
+  const persistent = new Collection<{ readonly count: number }>('persistent_regions');
+  function storeCount(nodeId: string, count: number): void {
+    if (count === (persistent.get(nodeId)?.count ?? 0)) return;
+    const step = count > 0 ? persistent.put(nodeId, { count }) : persistent.delete(nodeId);
+    commitWith()
+      .commit(store, [], [step])
+      .catch((error: unknown) => {
+        const problem = toMusterError(error).message;
+        log.warn('could not store the number of persistent regions', { problem });
+      });
+  }
   const module: ControllerModule = {
     dependants: {
       node({ id }) {
-        const count = persistentCounts.get(id) ?? 0;
+        const count = persistent.get(id)?.count ?? 0;
         const description = `${counted(count, 'persistent memory region')}; see \`muster mem list\``;
         return dependantsOf('loses', 'region', count > 0 ? [description] : []);
       },
     },
-    start: () => replicas.start(),
+    async start() {
+      await replicas.start();
+      await persistent.load(store);
+    },
     addEndpoints: (endpoints) => endpoints.add(memoryEndpoints, memory.operations()),
     linkHandlers: {
-      persistent_regions: ({ count }, nodeId) => void persistentCounts.set(nodeId, count),
+      persistent_regions: ({ count }, nodeId) => storeCount(nodeId, count),
       auth_request: async (request, nodeId) => memory.callerOf(request, nodeId),
       local_memory_request: (request, nodeId) => memory.localAccessFor(request, nodeId),
       memory_route_request: (request) => memory.routeFor(request),
@@ -71,7 +85,7 @@ export function memoryModule(
     },
     onNodeChanged({ id: nodeId, state }) {
       if (state !== 'removed') return;
-      persistentCounts.delete(nodeId);
+      storeCount(nodeId, 0);
       replicas
         .forget((id) => enrolment.node(id)?.state === 'active')
         .catch((error: unknown) => {

@@ -128,18 +128,20 @@ export function sharesModule({
     if (deleted.size > deletedMax) deleted.delete(oldest);
   }
 
-  const sharesOf = (nodeId: string): Shares => tasks().node(nodeId)?.shares ?? {};
+  const sharesOf = (nodeId: string): Shares =>
+    nodeDirectory.list().find(({ id }) => id === nodeId)?.lastShares ?? {};
 
   /** Describes the services that could not start again without a share. */
   function servicesMounting(nodeId: string, path: string): readonly string[] {
     const active = Map.groupBy(tasks().activeTasks(), ({ group }) => group?.id);
+    const shares = sharesOf(nodeId);
     // An untrusted node learns only the names of the services that run on it.
     const isCandidate = tasks().node(nodeId)?.isUntrusted === false;
     return services.all.flatMap(({ id, name, spec, isStopped }) => {
       const nodeIds = (active.get(id) ?? []).flatMap((task) => task.nodeId ?? []);
       const isOnNode = nodeIds.length === 0 ? isCandidate : nodeIds.includes(nodeId);
       const isAffected = hostMountsOf(spec).some(
-        ({ source, project }) => !project && needsShare(sharesOf(nodeId), path, source, isOnNode),
+        ({ source, project }) => !project && needsShare(shares, path, source, isOnNode),
       );
       return isAffected && !isStopped ? `service ${name}, which mounts ${path}` : [];
     });
@@ -156,7 +158,7 @@ export function sharesModule({
             'share',
             onlySharesOf(
               sharesOf(id),
-              others.map((it) => sharesOf(it.id)),
+              others.map((it) => it.lastShares ?? {}),
             ),
           ),
           ...dependantsOf(

@@ -4,6 +4,8 @@ import { type TestContext, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { testCluster } from '../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
+import { Removals } from '../../platform/removals/controller.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import { nodeView } from './controller/operations.ts';
 import { spareNode } from './inventory/testing/spare-node.ts';
@@ -45,6 +47,41 @@ test('an offline node keeps its capacity, version, tags and last contact after a
   const { version } = cluster.nodeDirectory.find('pi');
   assert.ok(version);
   assert.deepEqual([pi.version, pi.tags], [version, ['camera']]);
+});
+
+test('the removal of an offline node names its shares and regions after a crash of the controller', async (t) => {
+  const cluster = await testCluster();
+  t.after(() => cluster.stop());
+  const joined = await cluster.join('pi');
+  const rules = { ...unrestrictedLending, directories: ['/srv/photos'] };
+  const offer = {
+    is_open: true,
+    reasons: [],
+    next_change_at: null,
+    cpus: 4,
+    memory_bytes: 2 ** 32,
+  };
+  const worker = new TestWorker(cluster, joined, { lending: { ...offer, rules } });
+  t.after(() => worker.http.close());
+  cluster.modules.memory.linkHandlers?.persistent_regions?.({ count: 2 }, joined.nodeId);
+  const store = createMemoryStore();
+  await store.open();
+  for (const collection of ['last_seen', 'persistent_regions'] as const) {
+    const { id, body } = await until(
+      `${collection} is stored`,
+      async () => (await cluster.store.documents(collection))[0],
+    );
+    await store.commit([{ kind: 'document.put', collection, id, body }]);
+  }
+  const restarted = await testCluster({ store });
+  t.after(() => restarted.stop());
+  restarted.nodeDirectory.update(cluster.nodeDirectory.record(joined.nodeId) ?? assert.fail());
+  const removals = new Removals(() => [restarted.modules.memory, restarted.modules.shares]);
+  const { loses } = await removals.preview([{ kind: 'node', id: joined.nodeId, name: 'pi' }]);
+  assert.deepEqual(
+    loses.map(({ kind }) => kind),
+    ['region', 'share'],
+  );
 });
 
 test('a node has an uptime only while it is online', async (t) => {

@@ -4,6 +4,7 @@ import { effectiveRoles } from '../../cluster/membership/identity/model/trust.ts
 import { type Liveness, versionProblemText } from '../../domain/nodes/liveness.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
+import type { Shares } from '../../domain/nodes/shares.ts';
 import { levelOfNumber } from '../../domain/runtimes/isolation.ts';
 import type { NodeStatus } from '../scheduler/node-status.ts';
 import type { SchedulerNode } from '../scheduler/scheduler-node.ts';
@@ -20,17 +21,27 @@ export interface LastSeen {
   /** Older records lack the version and the tags. */
   readonly version?: string;
   readonly tags?: readonly string[];
+  /** Absent if it shared nothing. */
+  readonly shares?: Shares;
 }
 
 /** Returns undefined if the node has not registered with this controller. */
 export function lastSeenOf(live: Readonly<SchedulerNode> | undefined): LastSeen | undefined {
   const at = live?.contact.lastContactWallMs ?? null;
   if (!live || at === null) return undefined;
-  const { capacity, gpus, registration } = live;
+  const { capacity, gpus, registration, lending } = live;
+  const {
+    directories = [],
+    named_directories = {},
+    served_directories = {},
+  } = lending?.rules ?? {};
   return {
     at,
     capacity,
     gpuCount: gpus.count,
+    ...(directories.length > 0 && {
+      shares: { directories, named_directories, served_directories },
+    }),
     ...(registration && {
       version: registration.device_info.version,
       tags: registration.capabilities,
@@ -59,6 +70,7 @@ export function nodeStatus(
     cause,
     draining: record.draining,
     lending: live?.lending ?? null,
+    ...(seen?.shares && { lastShares: seen.shares }),
     isUntrusted: record.isUntrusted ?? false,
     isLent: record.isLent === true,
     isEphemeral: record.isEphemeral === true,

@@ -9,6 +9,7 @@ import type {
 import type { LendingState } from '../../domain/nodes/lending-rules.ts';
 import type { NodeState, VersionProblem } from '../../domain/nodes/liveness.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
+import type { Shares } from '../../domain/nodes/shares.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { MicrovmMode } from '../../domain/runtimes/microvm.ts';
 import type { GpuHolder } from './placement/gpu-reservations.ts';
@@ -32,6 +33,8 @@ export interface NodeStatus {
    * that.
    */
   readonly lending: LendingState | null;
+  /** What it shared at its last contact, also with an earlier controller. */
+  readonly lastShares?: Shares;
   /** The node's roles: any of `controller`, `worker`, `gateway` and `memory`. */
   readonly roles: readonly string[];
   /** The node's last known address, or null if it has never connected. */

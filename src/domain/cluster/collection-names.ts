@@ -35,6 +35,7 @@ export const collectionNames = [
   'notices',
   'notified-starts',
   'package_locks',
+  'persistent_regions',
   'policies',
   'pool_workers',
   'pools',

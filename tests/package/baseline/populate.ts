@@ -11,6 +11,7 @@ export const exemptions: Readonly<Partial<Record<CollectionName, string>>> = {
   journal: 'needs several controllers',
   last_seen: 'is newer than the baseline',
   package_locks: 'is newer than the baseline',
+  persistent_regions: 'is newer than the baseline',
   pool_workers: 'exists only while a worker of a pool runs',
   sleeping_nodes: 'needs a machine that can suspend',
   'stale-volumes': 'exists only until a node has deleted the outdated copy of a volume',
