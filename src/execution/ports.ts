@@ -323,6 +323,23 @@ export interface ClusterAccess {
   readonly serviceHosts?: GatewayHosts;
 }
 
+/** The directory that receives what a replica writes to the working directory of its image. */
+export interface ImageWorkdir {
+  /** Relative to the attempt's directory. It must exist. */
+  readonly path: string;
+  /** The paths in it that are not kept. */
+  readonly ignored: readonly string[];
+  /** Whether it is in the upper layer of an overlay, which can use the deletions of an earlier replica. */
+  readonly isOverlay: boolean;
+  /** Returns the new owner of a restored entry. Without root, it is absent. */
+  readonly ownerOf?: ((earlier: Owner) => Owner) | undefined;
+}
+
+interface Owner {
+  readonly uid: number;
+  readonly gid: number;
+}
+
 export interface Launch {
   readonly key: AttemptKey;
   /**
@@ -419,6 +436,11 @@ export interface Launch {
     readonly version: string;
     readonly ignored: readonly string[];
   };
+  /**
+   * Set for a replica. A runtime calls it before the start if the command starts in a directory of its image.
+   * Resolves with whether it has moved the files of an earlier replica there.
+   */
+  restoreWorkdir?(this: void, workdir: ImageWorkdir): Promise<boolean>;
   /** The command may expect its checkpoint below the directory in which it starts. */
   readonly hasRelativeCheckpoint?: boolean;
   /** Host directories and files, as mount path → host path without links. Requires a sandbox. */

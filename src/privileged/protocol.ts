@@ -181,7 +181,12 @@ const launch = fields({
 } satisfies Record<
   Exclude<
     keyof Launch,
-    'joinedNetwork' | 'joinNetwork' | 'gpuBinds' | 'totalLimits' | 'onInputsPlaced'
+    | 'joinedNetwork'
+    | 'joinNetwork'
+    | 'gpuBinds'
+    | 'totalLimits'
+    | 'onInputsPlaced'
+    | 'restoreWorkdir'
   >,
   TSchema
 >);

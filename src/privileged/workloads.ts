@@ -152,7 +152,10 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
       removeCache: (cache) => volumes.removeCache(cache),
       containerLevel: async (id) => volumes.layers.levelOf(id),
       async replicaFiles(service, remove) {
-        const found = await directories.replicas.describe(service);
+        const found = await directories.replicas.describe(
+          service,
+          container?.hasUnsavedFiles.bind(container),
+        );
         if (remove) await directories.replicas.remove(service);
         return found;
       },

@@ -5,6 +5,9 @@
  *     active/<attempt>/placed-files.json     the files that the node placed before the launch
  *     services/<service>/<version>.<time>/   a *set*: what one ended replica has written
  *
+ * A replica has one *place* for such files, `work/`, and a second if it starts in a directory of its image.
+ * The sets of that place have the version `<version>-image`.
+ *
  * A replica starts with new copies of its inputs, and the newest set of its version is moved over them. Sets
  * are never evicted. Every move is a rename, so after a crash a file is in a set or in an attempt's
  * directory.
@@ -12,9 +15,13 @@
 
 import type { Stats } from 'node:fs';
 import { join } from 'node:path/posix';
-import { type ReplicaFileSet, replicaFileSetsMax } from '../../domain/tasks/replica-files.ts';
+import {
+  incidentalPath,
+  type ReplicaFileSet,
+  replicaFileSetsMax,
+} from '../../domain/tasks/replica-files.ts';
 import type { LaunchStep } from '../../execution/launch-steps.ts';
-import type { AttemptKey, Launch } from '../../execution/ports.ts';
+import type { AttemptKey, ImageWorkdir, Launch } from '../../execution/ports.ts';
 import { Directory, treeDepthMax } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { Slots } from '../../lib/slots.ts';
@@ -24,19 +31,27 @@ const setsDirectory = 'services';
 export const manifestName = 'placed-files.json';
 const manifestBytesMax = 256 << 20;
 const entriesPerTick = 500;
-/** Python creates these files by itself, so they alone are no reason to keep a set. */
-const incidentalPath = /(^|\/)__pycache__\//;
 
-interface Manifest extends NonNullable<Launch['replica']> {
+interface Place {
+  /** Relative to the attempt's directory. */
+  readonly path: string;
+  readonly version: string;
+  readonly ignored: readonly string[];
   /** The `stampOf` each placed file, by path. Paths are bytes, written as Latin-1. */
   readonly placed: readonly (readonly [path: string, stamp: string])[];
+}
+
+/** Its own fields describe `work/`. */
+interface Manifest extends Omit<Place, 'path'> {
+  readonly service: string;
+  readonly image?: Place;
 }
 
 interface Replica {
   readonly service: string;
   readonly launchedAt: number;
   /** Whether it has received a set. */
-  readonly isRestored: boolean;
+  isRestored: boolean;
   hasEnded: boolean;
 }
 
@@ -86,7 +101,7 @@ export class ReplicaFiles {
   /** Records the placed files of a launch, and moves a set into its working directory. */
   async restore({ directory, replica, trees }: Launch): Promise<void> {
     if (replica === undefined) return;
-    const { root: path, clock, isLent, recall, discard } = this.#deps;
+    const { root: path, clock, isLent, recall } = this.#deps;
     // A predecessor's directory is retired only when the controller has acknowledged its result.
     for (const [other, { service, hasEnded }] of this.#replicas)
       if (service === replica.service && hasEnded && !isLent(other))
@@ -98,49 +113,77 @@ export class ReplicaFiles {
     await root.makeDirectory(parent, 0o700);
     using attempt = Directory.open(directory);
     using work = attempt.openDirectory('work');
-    const placed: [string, string][] = [];
-    for await (const [file, stats] of filesIn(work)) placed.push([file, stampOf(stats)]);
-    const manifest: Manifest = { ...replica, placed };
-    await attempt.writeFile(manifestName, JSON.stringify(manifest), 0o600);
-    await attempt.sync(manifestName);
-
-    const sets = (await root.list(parent)).filter((name) => name.startsWith(`${replica.version}.`));
-    const newest = sets.toSorted().at(-1);
+    await writeManifest(attempt, { ...replica, placed: await stampsIn(work) });
     const tracked = { service: replica.service, launchedAt: clock.wallNow(), hasEnded: false };
-    this.#replicas.set(directory, { ...tracked, isRestored: newest !== undefined });
-    if (newest === undefined) return;
-    using set = root.openDirectory(`${parent}/${newest}`);
+    const set = await newestSet(root, replica.service, replica.version);
+    this.#replicas.set(directory, { ...tracked, isRestored: set !== undefined });
+    if (set === undefined) return;
     // The driver gives the attempt only the entries that belong to the owner of `work/`.
-    const from = set.stat()?.uid;
+    const from = root.stat(set)?.uid;
     const to = work.stat()?.uid;
-    if (to !== undefined && from !== to) await root.chownTree(`${parent}/${newest}`, to, from);
-    await moveOver(set, work, trees !== undefined);
-    await discard(join(path, parent, newest));
+    if (to !== undefined && from !== to) await root.chownTree(set, to, from);
+    await this.#moveSet(root, set, work, trees !== undefined);
   }
 
-  /** Turns the working directory of an ended replica into a set, unless the replica has written nothing. */
+  /** See `Launch.restoreWorkdir`. */
+  async restoreWorkdir(directory: string, workdir: ImageWorkdir): Promise<boolean> {
+    const { path, ignored, isOverlay, ownerOf } = workdir;
+    using _ = await this.#lock.take();
+    using attempt = Directory.open(directory);
+    const manifest = await readManifest(attempt);
+    const tracked = this.#replicas.get(directory);
+    if (manifest === undefined || tracked === undefined) return false;
+    using target = attempt.openDirectory(path);
+    const version = `${manifest.version}-image`;
+    const image = { path, version, ignored, placed: await stampsIn(target) };
+    await writeManifest(attempt, { ...manifest, image });
+    using root = Directory.open(this.#deps.root);
+    const set = await newestSet(root, manifest.service, version);
+    if (set === undefined) return false;
+    tracked.isRestored = true;
+    if (ownerOf) await root.changeTree(set, ownerOf);
+    await this.#moveSet(root, set, target, isOverlay);
+    return true;
+  }
+
+  async #moveSet(root: Directory, set: string, to: Directory, isOverlay: boolean): Promise<void> {
+    using from = root.openDirectory(set);
+    await moveOver(from, to, isOverlay);
+    await this.#deps.discard(join(this.#deps.root, set));
+  }
+
+  /** Turns each place of an ended replica into a set, unless the replica has written nothing there. */
   async keep(directory: string): Promise<void> {
     if (!this.#replicas.has(directory)) return;
     using _ = await this.#lock.take();
     using attempt = Directory.find(directory);
     const manifest = attempt && this.#replicas.has(directory) && (await readManifest(attempt));
-    if (attempt && manifest && attempt.stat('work')?.isDirectory()) {
-      await attempt.chmod('work', 0o700);
-      using work = attempt.openDirectory('work');
-      if (await removeUnwritten(work, manifest)) {
-        using root = Directory.open(this.#deps.root);
-        const parent = `${setsDirectory}/${manifest.service}`;
-        await root.makeDirectory(parent, 0o700);
-        this.#lastSetMs = Math.max(this.#lastSetMs + 1, Math.floor(this.#deps.clock.wallNow()));
-        const time = String(this.#lastSetMs).padStart(14, '0');
-        await attempt.rename('work', `${parent}/${manifest.version}.${time}`, root);
-      }
-    }
+    if (attempt && manifest)
+      for (const place of [{ ...manifest, path: 'work' }, manifest.image])
+        if (place) await this.#keepPlace(attempt, manifest.service, place);
     this.#replicas.delete(directory);
   }
 
-  /** See `Housekeeping.replicaFiles`. */
-  async describe(service: string) {
+  async #keepPlace(attempt: Directory, service: string, place: Place): Promise<void> {
+    if (!attempt.stat(place.path)?.isDirectory()) return;
+    await attempt.chmod(place.path, 0o700);
+    using files = attempt.openDirectory(place.path);
+    const { isWritten, unwritten } = await compare(files, place);
+    if (!isWritten) return;
+    for (const path of unwritten) await files.remove(bytes(path)).catch(() => {});
+    using root = Directory.open(this.#deps.root);
+    const parent = `${setsDirectory}/${service}`;
+    await root.makeDirectory(parent, 0o700);
+    this.#lastSetMs = Math.max(this.#lastSetMs + 1, Math.floor(this.#deps.clock.wallNow()));
+    const time = String(this.#lastSetMs).padStart(14, '0');
+    await attempt.rename(place.path, `${parent}/${place.version}.${time}`, root);
+  }
+
+  /**
+   * See `Housekeeping.replicaFiles`.
+   * @param hasUnsavedFiles Whether a running attempt has written files that are not yet in its directory.
+   */
+  async describe(service: string, hasUnsavedFiles?: (directory: string) => Promise<boolean>) {
     const { root: path } = this.#deps;
     using root = Directory.open(path);
     const parent = `${setsDirectory}/${service}`;
@@ -161,20 +204,12 @@ export class ReplicaFiles {
           .map((it) => it.slice(0, 200)),
       });
     }
-    return { sets, is_writing: await this.#isWriting(service) };
-  }
-
-  /** A running replica can have an overlay, which the manifest does not describe, so this compares times. */
-  async #isWriting(service: string): Promise<boolean> {
     for (const [directory, replica] of this.#replicas) {
       if (replica.service !== service) continue;
-      if (replica.isRestored) return true;
-      using attempt = Directory.find(directory);
-      const since = replica.launchedAt;
-      const written = attempt && (await findWrittenFiles(attempt, 'work', since, since));
-      if (written?.files.some((it) => !it.mayBeInput && !incidentalPath.test(it.path))) return true;
+      if ((await isWriting(directory, replica)) || (await hasUnsavedFiles?.(directory)))
+        return { sets, is_writing: true };
     }
-    return false;
+    return { sets, is_writing: false };
   }
 
   /** Deletes all sets of a service. */
@@ -212,8 +247,12 @@ export function replicaFilesStep(replicas: ReplicaFiles): LaunchStep {
       }),
     async launch(next, launch) {
       try {
-        if (launch.replica) await replicas.restore(launch);
-        await next(launch);
+        if (launch.replica === undefined) return await next(launch);
+        await replicas.restore(launch);
+        await next({
+          ...launch,
+          restoreWorkdir: (workdir) => replicas.restoreWorkdir(launch.directory, workdir),
+        });
       } catch (error) {
         replicas.ended(launch.key);
         throw error;
@@ -230,9 +269,37 @@ export function replicaFilesStep(replicas: ReplicaFiles): LaunchStep {
 const timeOf = (set: string) => Number(set.slice(set.lastIndexOf('.') + 1)) || 0;
 const byTime = (a: string, b: string) => timeOf(b) - timeOf(a);
 
+async function newestSet(root: Directory, service: string, version: string) {
+  const parent = `${setsDirectory}/${service}`;
+  const names = (await root.list(parent)).filter((name) => name.startsWith(`${version}.`));
+  return names.length > 0 ? `${parent}/${names.toSorted().at(-1)}` : undefined;
+}
+
+async function isWriting(directory: string, { isRestored, launchedAt }: Replica): Promise<boolean> {
+  if (isRestored) return true;
+  using attempt = Directory.find(directory);
+  if (attempt === undefined) return false;
+  // `work/` can now be an overlay, which the manifest does not describe, so this compares times.
+  const { files } = await findWrittenFiles(attempt, 'work', launchedAt, launchedAt);
+  if (files.some((it) => !it.mayBeInput && !incidentalPath.test(it.path))) return true;
+  const image = (await readManifest(attempt))?.image;
+  if (!image || !attempt.stat(image.path)?.isDirectory()) return false;
+  using workdir = attempt.openDirectory(image.path);
+  return (await compare(workdir, image)).isWritten;
+}
+
+async function stampsIn(top: Directory): Promise<Place['placed']> {
+  return await Array.fromAsync(filesIn(top), ([file, stats]) => [file, stampOf(stats)] as const);
+}
+
+async function writeManifest(attempt: Directory, manifest: Manifest): Promise<void> {
+  await attempt.replaceFile(manifestName, JSON.stringify(manifest), 0o600);
+  await attempt.sync(manifestName);
+}
+
 async function readManifest(attempt: Directory): Promise<Manifest | undefined> {
   try {
-    // `restore` wrote this file, in a directory that the attempt cannot change.
+    // `writeManifest` wrote this file, in a directory that the attempt cannot change.
     return JSON.parse(
       String((await attempt.read(manifestName, manifestBytesMax))?.bytes),
     ) as Manifest;
@@ -265,8 +332,8 @@ async function* filesIn(top: Directory): AsyncIterable<readonly [path: string, s
   }
 }
 
-/** Resolves with whether the directory has any written file. Only then does it remove the others. */
-async function removeUnwritten(work: Directory, { placed, ignored }: Manifest): Promise<boolean> {
+/** Finds out whether a place has any written file, and lists its other files. */
+async function compare(work: Directory, { placed, ignored }: Place) {
   const stamps = new Map(placed);
   const prefixes = ignored.map((path) => `${Buffer.from(path).toString('latin1')}/`);
   const unwritten: string[] = [];
@@ -281,8 +348,7 @@ async function removeUnwritten(work: Directory, { placed, ignored }: Manifest): 
     // An overlay records a deletion as a device.
     else isWritten ||= !stats.isCharacterDevice() && !incidentalPath.test(path);
   }
-  for (const path of isWritten ? unwritten : []) await work.remove(bytes(path)).catch(() => {});
-  return isWritten;
+  return { isWritten, unwritten };
 }
 
 /**

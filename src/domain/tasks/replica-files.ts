@@ -22,3 +22,6 @@ export type ReplicaFiles = Static<typeof ReplicaFiles>;
 
 /** A node reports only the newest sets, so that the response fits on a line of the control link. */
 export const replicaFileSetsMax = 100;
+
+/** Python creates these files by itself, so they alone are no reason to keep a set. */
+export const incidentalPath = /(^|\/)__pycache__(\/|$)/;

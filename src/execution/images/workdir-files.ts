@@ -1,12 +1,14 @@
 /**
- * Saves the files that a batch task wrote in a working directory that is deleted with its container. They are
- * moved to `work/`, where they count as outputs or as undeclared files.
+ * Saves the files that a task wrote in a working directory that is deleted with its container. Those of a
+ * batch task are moved to `work/`, where they count as outputs or as undeclared files. Those of a replica
+ * are kept for its successor: see `Launch.restoreWorkdir`.
  */
 import { posix } from 'node:path';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Directory } from '../../lib/linux/directory.ts';
 import type { Launch } from '../ports.ts';
+import { containerIdMax } from './model/accounts.ts';
 import { isWithin } from './model/image-paths.ts';
 
 /** If the working directory is `/`, changes in these directories are not results. */
@@ -16,25 +18,45 @@ export const systemDirectories =
 const depthMax = 64;
 
 /**
- * Returns the normalised path of the working directory, if its files need to be saved.
+ * Returns the normalised path of a batch task's working directory, if its files need to be saved.
  * @throws INVALID_ARGUMENT if the task would write its checkpoint there, where it is not saved while it runs.
  */
 export function workdirToKeep(
   launch: Launch,
   imageWorkdir: string | undefined,
 ): string | undefined {
-  const workdir = posix.resolve('/', launch.workdir ?? (imageWorkdir || '/work'));
+  const workdir = workdirOf(launch, imageWorkdir);
   if (launch.hasRelativeCheckpoint && workdir !== '/work') {
     throw new MusterError(
       'INVALID_ARGUMENT',
       `the checkpoint is in /work, but the image starts in ${workdir}: add --workdir /work, or --workdir ${workdir} if the program saves to $MUSTER_CHECKPOINT`,
     );
   }
-  const isMounted = ['/work', ...Object.keys({ ...launch.volumes, ...launch.mounts })].some(
-    (path) => isWithin(workdir, path),
-  );
-  return isMounted || launch.keepsImageVolumes ? undefined : workdir;
+  return isMounted(launch, workdir) || launch.keepsImageVolumes ? undefined : workdir;
 }
+
+/** Returns a replica's working directory if it is in the image, with the paths in it that are not kept. */
+export function replicaWorkdirOf(launch: Launch, imageWorkdir: string | undefined) {
+  const { restoreWorkdir: restore, files = [], secrets = {}, container } = launch;
+  const workdir = workdirOf(launch, imageWorkdir);
+  if (restore === undefined || isMounted(launch, workdir)) return undefined;
+  // A runtime creates an empty file for a mount point that the image lacks.
+  const mountPoints = [
+    ...files,
+    ...Object.keys({ ...launch.volumes, ...launch.mounts, ...secrets }),
+    ...(container?.host_paths ?? []).map(({ target }) => target),
+  ];
+  const ignored = mountPoints
+    .filter((path) => path.startsWith(posix.join(workdir, '/')))
+    .map((path) => posix.relative(workdir, path));
+  return { workdir, restore, ignored: [...ignored, ...(workdir === '/' ? systemDirectories : [])] };
+}
+
+const workdirOf = (launch: Launch, imageWorkdir: string | undefined) =>
+  posix.resolve('/', launch.workdir ?? (imageWorkdir || '/work'));
+
+const isMounted = ({ volumes, mounts }: Launch, workdir: string) =>
+  ['/work', ...Object.keys({ ...volumes, ...mounts })].some((path) => isWithin(workdir, path));
 
 /**
  * Moves the files, without replacing any in `work/`. The container must have exited.
@@ -52,6 +74,17 @@ export async function keepWorkdirFiles(
   using work = attempt.openDirectory('work');
   if (copiedAtMs !== undefined) await removeUnchanged(written, copiedAtMs);
   await merge(written, work, workdir === '/' ? systemDirectories : []);
+}
+
+/**
+ * Gives the files in `work/` to root after a container has exited. A replica's keep their users, so that its
+ * successor can change them.
+ */
+export async function reclaimWork(attempt: Directory, isService = false): Promise<void> {
+  if (!isService) return await attempt.chownTree('work', 0);
+  await attempt.changeTree('work', ({ uid }, depth) =>
+    depth === 0 || uid > containerIdMax ? { uid: 0, gid: 0 } : {},
+  );
 }
 
 async function merge(

@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import { imageCheckOf } from '../../../domain/runtimes/image-check.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { Directory } from '../../../lib/linux/directory.ts';
 import { imagesDirectory } from '../../exec-driver/host/host.ts';
 import type { ExecHost } from '../../exec-driver/host/host-types.ts';
 import type { AttemptRequest } from '../../images/attempt-image.ts';
@@ -9,7 +10,7 @@ import { checkDeclaredVolumes } from '../../images/model/declared-volumes.ts';
 import { commandOf, environmentOf, stopSignalOf } from '../../images/model/documents.ts';
 import { isWithin, normalise } from '../../images/model/image-paths.ts';
 import { rootDirectory } from '../../images/protocol.ts';
-import { defaultWorkdirOf, workdirToKeep } from '../../images/workdir-files.ts';
+import { defaultWorkdirOf, replicaWorkdirOf, workdirToKeep } from '../../images/workdir-files.ts';
 import type { Launch } from '../../ports.ts';
 
 export type PreparedImage = NonNullable<Awaited<ReturnType<typeof prepareImage>>>;
@@ -53,12 +54,19 @@ export async function prepareImage(
   );
   const writable = [...copied.map(([, mountPath]) => mountPath), ...mountPaths];
   const { WorkingDir: workingDirectory = '', StopSignal: stopSignal } = config.config ?? {};
-  const workdir = workdirToKeep(launch, workingDirectory) ?? '';
-  const [workdirCopy] = writableCopies.copied
-    .filter(([, place]) => isWithin(workdir, place))
-    .map(([copy, place]) => join(copy, workdir.slice(place.length)));
+  const copyOf = (workdir = '') =>
+    writableCopies.copied
+      .filter(([, place]) => isWithin(workdir, place))
+      .map(([copy, place]) => join(copy, workdir.slice(place.length)))[0];
+  const kept = replicaWorkdirOf(launch, workingDirectory);
+  const path = copyOf(kept?.workdir);
+  using attempt = Directory.open(directory);
+  if (kept && path && attempt.stat(path)?.isDirectory()) {
+    const ownerOf = uid === undefined ? undefined : () => ({ uid, gid: uid });
+    await kept.restore({ path, ignored: kept.ignored, isOverlay: false, ownerOf });
+  }
   return {
-    workdirCopy,
+    workdirCopy: copyOf(workdirToKeep(launch, workingDirectory)),
     root: join(host.visibleDirectory, imagesDirectory, image, rootDirectory),
     user,
     writableCopies: { ...writableCopies, copied },

@@ -32,6 +32,7 @@ import { stdinDisconnected } from '../../exec-driver/stdin-stream.ts';
 import { gpuVariables } from '../../gpu/model.ts';
 import { environmentOf } from '../../images/model/documents.ts';
 import { redactHostPaths } from '../../images/model/image-errors.ts';
+import { reclaimWork } from '../../images/workdir-files.ts';
 import { checkMountPaths } from '../../mounts/check-mounts.ts';
 import { fillToolboxFor } from '../../mounts/toolbox.ts';
 import { type AttemptNetworks, loopbackTarget } from '../../network/network-namespaces.ts';
@@ -75,7 +76,7 @@ import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 import { engineTraits } from './model/traits.ts';
 import { bridgesOf, startNetworkContainer } from './network-container.ts';
-import { keepWorkdirChanges } from './workdir-changes.ts';
+import { hasWorkdirChanges, keepWorkdirChanges } from './workdir-changes.ts';
 
 /** Interval at which running attempts are polled, and at which requests to the engine are retried. */
 const pollMs = 500;
@@ -488,9 +489,9 @@ export class ContainerDriver implements Driver, RuntimeImages {
     using files = Directory.open(directory);
     const isLeaseExpired = files.stat('expired') !== undefined;
     await files.remove('lease');
-    const { name, workdir } = record;
+    const { workdir } = record;
     if (workdir && state && state.Status !== 'created' && this.#host.engine)
-      await keepWorkdirChanges(this.#host.engine, name, directory, workdir).catch(
+      await keepWorkdirChanges(this.#host.engine, { ...record, workdir }, directory).catch(
         (error: unknown) => {
           attempt.killReason ??= `the files in ${workdir} could not be saved: ${errorText(redactHostPaths(error))}`;
         },
@@ -499,9 +500,8 @@ export class ContainerDriver implements Driver, RuntimeImages {
     if (state !== null) await removed;
     await removeSecrets(record.secretsDirectory);
     await this.#options.volumes.close(record.volumes ?? [], directory);
-    // Give all work files to root, whichever user the container ran as. This is safe because no
-    // other user had files in this directory.
-    await files.chownTree('work', 0);
+    // This is safe because no other user had files in this directory.
+    await reclaimWork(files, record.isService);
     for (const stream of ['stdout', 'stderr'] as const) {
       const isTooLong = logBytes(files, stream) > record.outputBytes && !record.isService;
       if (isTooLong) await files.truncate(stream, record.outputBytes);
@@ -632,6 +632,15 @@ export class ContainerDriver implements Driver, RuntimeImages {
     const renewed = attempt.leaseRenewal.then(() => writeLease(attempt.directory, endsAt));
     attempt.leaseRenewal = renewed.catch(() => undefined);
     await renewed;
+  }
+
+  /** Whether the attempt in this directory has written files that are saved only when it exits. */
+  async hasUnsavedFiles(directory: string): Promise<boolean> {
+    const { name, workdir } = this.#attempts.get(basename(directory))?.record ?? {};
+    const { engine } = this.#host;
+    return Boolean(
+      engine && name && workdir && (await hasWorkdirChanges(engine, { name, workdir })),
+    );
   }
 
   /** Removes the engine's container that holds the files of a `Launch.containerId`. */

@@ -39,7 +39,7 @@ export interface ContainerRecord
   readonly madeFor?: string;
   /** Whether every command in the container must run as `readerId`. */
   readonly hasFixedUser?: boolean;
-  /** See `workdirToKeep`. */
+  /** See `workdirToKeep` and `replicaWorkdirOf`. */
   readonly workdir?: string;
   /** Names of volumes. */
   readonly volumes?: readonly string[];

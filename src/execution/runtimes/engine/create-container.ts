@@ -31,6 +31,7 @@ import type { Engine } from './engine.ts';
 import type { EngineHost } from './engine-host.ts';
 import { continueContainer } from './kept-container.ts';
 import { labelMounts } from './selinux.ts';
+import { restoreWorkdirChanges } from './workdir-changes.ts';
 
 /** An engine's containers can use any id. Higher ones belong to sandboxes, or mark an adopted volume. */
 const engineIdMax = 1_999_999_998;
@@ -76,7 +77,7 @@ export class ContainerCreator {
     const inspected = (await engine.inspect('image', image)) ?? throwImageNotFound(image);
     const { Architecture: architecture, Config: config } = inspected;
     checkDeclaredVolumes(launch, Object.keys(config.Volumes ?? {}), true);
-    const workdir = workdirToKeep(launch, config.WorkingDir);
+    let workdir = workdirToKeep(launch, config.WorkingDir);
     const imageCheck = imageCheckOf(
       (await engine.storedConfig(inspected.Id)) ?? {
         Healthcheck: inspected.Healthcheck,
@@ -155,13 +156,14 @@ export class ContainerCreator {
         return create(false);
       });
       const findUser = () => userOf(engine, name, launch.container?.user ?? config.User ?? '');
-      for (const volume of Object.values(volumes).filter((it) => !directories.isShared(it)))
-        await adoptVolume(directories, volume, findUser, engineIdMax).catch(
-          async (error: unknown) => {
-            await engine.remove(name);
-            throw error;
-          },
-        );
+      try {
+        for (const volume of Object.values(volumes).filter((it) => !directories.isShared(it)))
+          await adoptVolume(directories, volume, findUser, engineIdMax);
+        workdir ??= await restoreWorkdirChanges(engine, name, launch, config.WorkingDir, findUser);
+      } catch (error) {
+        await engine.remove(name);
+        throw error;
+      }
     } catch (error) {
       await directories.close(volumeNames, directory);
       await removeSecrets(secretsDirectory);

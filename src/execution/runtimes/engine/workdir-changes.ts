@@ -1,33 +1,92 @@
-/** Saves the files that a batch task wrote in its working directory. See ../../images/workdir-files.ts. */
+/** Saves the files that a task wrote in its working directory. See ../../images/workdir-files.ts. */
 import { dirname, join, relative, resolve } from 'node:path';
+import { incidentalPath } from '../../../domain/tasks/replica-files.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
+import type { ContainerUser } from '../../images/model/accounts.ts';
 import { isWithin } from '../../images/model/image-paths.ts';
-import { keepWorkdirFiles, systemDirectories } from '../../images/workdir-files.ts';
+import {
+  keepWorkdirFiles,
+  replicaWorkdirOf,
+  systemDirectories,
+} from '../../images/workdir-files.ts';
+import type { Launch } from '../../ports.ts';
+import { containerIdOf } from '../runc/model/id-ranges.ts';
 import type { Engine } from './engine.ts';
 
 /** Each copy starts the engine's CLI. Above this count, one copy of the whole directory is used. */
 const separateCopiesMax = 16;
 const staging = 'workdir';
 
-/** Copies them from the exited container `name` to `work/` in the attempt's `directory`. */
-export async function keepWorkdirChanges(
+/** Holds a replica's files while no container has them. */
+const replicaDirectory = 'replica-workdir';
+
+interface Container {
+  readonly name: string;
+  readonly workdir: string;
+  readonly isService?: boolean;
+}
+
+/**
+ * Copies the files of a replica's predecessor into its container, which has not started.
+ * @returns The working directory, if its files need to be saved.
+ */
+export async function restoreWorkdirChanges(
   engine: Engine,
   name: string,
-  directory: string,
-  workdir: string,
-): Promise<void> {
+  launch: Launch,
+  imageWorkdir: string | undefined,
+  findUser: () => Promise<ContainerUser>,
+): Promise<string | undefined> {
+  const kept = replicaWorkdirOf(launch, imageWorkdir);
+  if (kept === undefined) return undefined;
+  const { workdir, ignored } = kept;
+  using attempt = Directory.open(launch.directory);
+  await attempt.makeDirectory(replicaDirectory, 0o755);
+  if (!(await kept.restore({ path: replicaDirectory, ignored, isOverlay: false }))) return workdir;
+  const isRoot = process.getuid?.() === 0;
+  if (isRoot) {
+    // An entry belongs to root if its owner is unknown.
+    const user = await findUser();
+    await attempt.changeTree(replicaDirectory, ({ uid, gid }) =>
+      uid === 0 ? user : { uid: containerIdOf(uid, user.uid), gid: containerIdOf(gid, user.gid) },
+    );
+  }
+  // `--archive` gives every entry to the container's user.
+  const source = `${join(launch.directory, replicaDirectory)}/.`;
+  await engine.request(['cp', `--archive=${!isRoot}`, source, `${name}:${workdir}`]);
+  return workdir;
+}
+
+/** Whether a running container has written files that would be saved. */
+export async function hasWorkdirChanges(engine: Engine, container: Container): Promise<boolean> {
+  const { paths } = await findChanges(engine, container);
+  return paths.some((path) => !incidentalPath.test(path));
+}
+
+async function findChanges(engine: Engine, { name, workdir }: Container) {
   const { GraphDriver, Mounts } = (await engine.inspect('container', name)) ?? {};
+  const upperPath = GraphDriver?.Data?.UpperDir;
   // `diff` may walk the whole image, so first look at the upper layer, if the storage driver has one.
-  using upper = GraphDriver?.Data?.UpperDir ? Directory.find(GraphDriver.Data.UpperDir) : undefined;
-  if (upper && !upper.stat(workdir.slice(1))) return;
+  using upper = upperPath ? Directory.find(upperPath) : undefined;
   const omitted = [
     ...(Mounts ?? []).map(({ Destination }) => Destination),
     ...(workdir === '/' ? systemDirectories.map((each) => `/${each}`) : []),
   ];
-  const paths = changedPaths(await engine.request(['diff', name]), workdir, omitted);
-  if (paths.length === 0) return;
+  const diff = upper && !upper.stat(workdir.slice(1)) ? '' : await engine.request(['diff', name]);
+  return { paths: changedPaths(diff, workdir, omitted), omitted, upperPath };
+}
+
+/** Copies them from the exited container to the attempt's `directory`: those of a batch task to `work/`. */
+export async function keepWorkdirChanges(
+  engine: Engine,
+  container: Container,
+  directory: string,
+): Promise<void> {
+  const { name, workdir, isService } = container;
+  const { paths, omitted, upperPath } = await findChanges(engine, container);
   using attempt = Directory.open(directory);
+  if (paths.length === 0) return await attempt.removeTreeSafely(replicaDirectory);
   await attempt.removeTreeSafely(staging);
   await attempt.makeDirectory(staging, 0o700);
   await using _ = { [Symbol.asyncDispose]: () => attempt.removeTreeSafely(staging) };
@@ -52,7 +111,25 @@ export async function keepWorkdirChanges(
       throw new MusterError('INVALID_ARGUMENT', 'they include a device file');
     return {};
   });
-  await keepWorkdirFiles(attempt, join(staging, 'written'), workdir);
+  if (!isService) return await keepWorkdirFiles(attempt, join(staging, 'written'), workdir);
+  using upper = upperPath && process.getuid?.() === 0 ? Directory.find(upperPath) : undefined;
+  if (upper) await copyOwners(upper, workdir.slice(1), files, 'written');
+  await attempt.removeTreeSafely(replicaDirectory);
+  await files.rename('written', replicaDirectory, attempt);
+}
+
+/** An engine's `cp` does not preserve owners, so they are taken from the container's upper layer. */
+async function copyOwners(upper: Directory, from: string, files: Directory, to: string) {
+  const pending = [''];
+  for (const path of pending) {
+    const original = upper.stat(join(from, path));
+    const copy = files.stat(join(to, path));
+    if (original === undefined || copy === undefined) continue;
+    await files.chown(join(to, path), original.uid, original.gid);
+    if (!copy.isDirectory()) continue;
+    await files.chmod(join(to, path), original.mode & 0o7777);
+    for (const name of await files.list(join(to, path))) pending.push(join(path, name));
+  }
 }
 
 /** Returns the fewest paths in `workdir` that cover the changes in the output of `docker diff`. */

@@ -129,7 +129,7 @@ function carryOut(plan: MountPlan): void {
   // An overlay writes with the ids of its mounter, which must exist in an ID-mapped layer.
   if (top === 'layer') withFileIds(rootId, () => mount('overlay', at('rootfs'), MS_NODEV, options));
   // Without `volatile`, unmounting would flush the node's whole file system.
-  else mount('overlay', at('rootfs'), MS_NODEV, `${options},volatile`);
+  else mount('overlay', at('rootfs'), MS_NODEV, plan.isDurable ? options : `${options},volatile`);
   using root = descriptor(fs.openSync(at('rootfs'), 'r'));
   using plainRoot = cloneMount(root.fd);
   fs.mkdirSync(plainRootDirectory);

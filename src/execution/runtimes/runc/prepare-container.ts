@@ -46,6 +46,7 @@ import {
   startWithMounts,
 } from './namespaces.ts';
 import launcherScript from './privileged-launcher.sh' with { type: 'text' };
+import { restoreReplicaWorkdir } from './replica-workdir.ts';
 import {
   containerName,
   joinGroupScript,
@@ -122,6 +123,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   await runner.ready;
   const rootId = hasHostRoot ? 0 : await required(host.uids, 'container').rootIdOf(uid);
   await prepareDirectory(request, rootId);
+  const isDurable = await restoreReplicaWorkdir(launch, image, user, rootId);
   const mounts = await prepareMounts({ ...request, programs, image, user, uid, rootId });
   const hostname = options.hostname ?? launch.peers?.hostname ?? launch.key.taskId.slice(-12);
   const networkFiles = networkFilesOf(launch, hostname);
@@ -176,6 +178,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   const plan = {
     binds: mounts.planned,
     hasRoot: true,
+    isDurable,
     isInSeries: launch.series !== undefined,
     files: {
       ...networkFiles,

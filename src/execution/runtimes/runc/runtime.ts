@@ -10,7 +10,7 @@ import { noSupport } from '../../exec-driver/host/self-test.ts';
 import { readError } from '../../exec-driver/launch/start-errors.ts';
 import { effectiveSignal, signalAttempt } from '../../exec-driver/signal-attempt.ts';
 import { writableCopiesDirectory } from '../../images/model/image-paths.ts';
-import { keepWorkdirFiles } from '../../images/workdir-files.ts';
+import { keepWorkdirFiles, reclaimWork } from '../../images/workdir-files.ts';
 import type { Launch } from '../../ports.ts';
 import type { Runtime, RuntimeContext } from '../runtime.ts';
 import { runcTraits } from './model/traits.ts';
@@ -83,12 +83,11 @@ export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
       if (!isSent && signal === 'SIGKILL') await signalAttempt(host, clock, attempt, signal);
     },
     enter: (attempt, entry) => enterContainer(host, clock, attempt, entry),
-    async settle(files, { container }) {
+    async settle(files, { container, isService }) {
       const { workdir } = container ?? {};
       if (workdir)
         await keepWorkdirFiles(files, join(writableCopiesDirectory, 'upper', workdir), workdir);
-      // Give all work files to root, whichever users of the container created them.
-      await files.chownTree('work', 0);
+      await reclaimWork(files, isService);
     },
     async startProblem(exited) {
       if (exited.status !== 1 || wasCreated(exited.files)) return undefined;

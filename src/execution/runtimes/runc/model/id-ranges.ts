@@ -11,3 +11,11 @@ export const containerRangeCount = 1845;
 export function rootIdOfRange(range: number): number {
   return firstHostId + (range % containerRangeCount) * idsPerContainer;
 }
+
+/** Returns the id that a host id has in its range. That of a sandbox's attempt counts as `fallback`. */
+export function containerIdOf(hostId: number, fallback: number): number {
+  if (hostId <= containerIdMax) return hostId;
+  const offset = hostId - firstHostId;
+  const isInRange = offset >= 0 && offset < containerRangeCount * idsPerContainer;
+  return isInRange ? offset % idsPerContainer : fallback;
+}

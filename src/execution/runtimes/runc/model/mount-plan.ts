@@ -35,6 +35,8 @@ export interface MountPlan {
    * the bind named `layer` or else `attempt`, and the sysfs of the current network namespace at `sys`.
    */
   readonly hasRoot: boolean;
+  /** Whether files in `attempt` outlive the container, so that `fsync` must work. */
+  readonly isDurable?: boolean;
   /** Files to write in the bundle, by name. */
   readonly files: Readonly<Record<string, string>>;
   /** Host devices. A copy of each that every user can open is created as `devices/INDEX`. */
