@@ -13,7 +13,7 @@ export interface Expected {
   open(this: void): Promise<Download>;
 }
 
-export class ReadAhead {
+export class ReadAhead implements Disposable {
   readonly #files: readonly Expected[];
   readonly #positions: ReadonlyMap<string, number>;
   /** The downloads from position `#taken` on. */
@@ -34,7 +34,7 @@ export class ReadAhead {
   async take(key: string): Promise<Download | undefined> {
     const position = this.#positions.get(key);
     if (position === undefined || position < this.#taken) return undefined;
-    void this.#started.splice(0, position - this.#taken);
+    this.#discard(position - this.#taken);
     let bytes = 0;
     for (const [at, file] of this.#files.slice(position, position + aheadFilesMax).entries()) {
       bytes += file.sizeBytes;
@@ -44,10 +44,20 @@ export class ReadAhead {
     this.#taken = position + 1;
     return await this.#started.shift();
   }
+
+  /** Discards the files that have not been taken. */
+  [Symbol.dispose](): void {
+    this.#discard(this.#started.length);
+  }
+
+  #discard(count: number): void {
+    for (const started of this.#started.splice(0, count)) void started.then((it) => it?.destroy());
+  }
 }
 
 async function download({ open, sizeBytes }: Expected): Promise<Download | undefined> {
   const body = await open();
+  if (body.localFd !== undefined) return body;
   const chunks: Buffer[] = [];
   let leftBytes = sizeBytes;
   // Without an encoding, the body yields buffers.

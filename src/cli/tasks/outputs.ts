@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import type { Delivered, Delivery, DeliveryOptions } from '../../client/delivery/delivery.ts';
 import type { Selection } from '../../client/delivery/selection.ts';
 import type { SavedFile } from '../../client/files.ts';
-import type { MusterClient } from '../../client/muster-client.ts';
+import type { Download, MusterClient } from '../../client/muster-client.ts';
 import { handoverBytesMin } from '../../core/task-files/model/handover.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { counted } from '../../lib/counted-names.ts';
@@ -78,25 +78,28 @@ export class Downloads {
     return (this.#delivery ??= new Delivery(this.#directory, this.#id));
   }
 
+  /** Requests the content of a stored output. A controller on this machine may pass the open file. */
+  open({ id, outputs }: TaskView, path: string): Promise<Download> {
+    const isLarge = outputs.some((it) => it.path === path && it.size_bytes >= handoverBytesMin);
+    return this.#client.readOutput(id, path, isLarge ? this.#cli.openHandover : undefined);
+  }
+
   /** Saves the stored outputs of a task. If one is gone, it saves the others and rejects with NOT_FOUND. */
   async outputs(task: TaskView, options: Options): Promise<Delivered> {
-    const { id, outputs, output_metadata: metadata = {} } = task;
+    const { outputs, output_metadata: metadata = {} } = task;
     if (metadata.omitted)
       await this.#cli.note(`muster: omitted from the outputs: ${printable(metadata.omitted)}`);
     if (outputs.length === 0 && !(metadata.directories ?? metadata.links)) return nothing;
-    const isLarge = outputs.some((file) => file.size_bytes >= handoverBytesMin);
-    const open = (path: string) =>
-      this.#client.readOutput(id, path, isLarge ? this.#cli.openHandover : undefined);
     const { expectedOutputs } = await import('../../client/delivery/selection.ts');
     const { ReadAhead } = await import('../../client/read-ahead.ts');
-    const ahead = new ReadAhead(
+    using ahead = new ReadAhead(
       (options.read ? [] : expectedOutputs(task, options.selection)).map((file) => ({
         key: file.path,
         sizeBytes: file.size_bytes,
-        open: () => this.#client.readOutput(id, file.path),
+        open: () => this.open(task, file.path),
       })),
     );
-    const read = async (path: string) => (await ahead.take(path)) ?? (await open(path));
+    const read = async (path: string) => (await ahead.take(path)) ?? (await this.open(task, path));
     const delivered = await this.#transfer(outputs, { read, ...options }, (delivery, all) =>
       delivery.saveTask(task, all),
     ).catch(this.#withFetchHint);

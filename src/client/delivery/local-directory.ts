@@ -3,9 +3,9 @@
  * `.muster/replaced/ID`, where `ID` names the task or job array.
  */
 import * as fs from 'node:fs';
-import { open } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path/posix';
+import { promisify } from 'node:util';
 import { isByProduct } from '../../domain/tasks/changed-files.ts';
 import { localPath } from '../../lib/byte-names.ts';
 import { isWindows, withSlashes } from '../../lib/operating-system.ts';
@@ -20,6 +20,7 @@ export type Earlier = 'absent' | 'equal' | { readonly keptAt: string };
 
 /** Concurrent flushes share the commits of the file system's journal. */
 const concurrentFlushes = 32;
+const fsync = promisify(fs.fsync);
 
 /** Creates Muster's own directory in `directory`, hidden from Git, and resolves with its path. */
 export async function createOwnDirectory(directory: string): Promise<string> {
@@ -157,8 +158,8 @@ export class LocalDirectory {
     for (const path of isWindows ? [] : all) all.add(dirname(path));
     await forEachConcurrently([...all], concurrentFlushes, async (path) => {
       try {
-        await using file = await open(localPath(this.root, path), isWindows ? 'r+' : 'r');
-        await file.sync();
+        const fd = fs.openSync(localPath(this.root, path), isWindows ? 'r+' : 'r');
+        await fsync(fd).finally(() => fs.closeSync(fd));
       } catch (error) {
         // The user may have moved a result already, and some file systems cannot flush a directory.
         if (!['ENOENT', 'EACCES', 'EPERM', 'EINVAL', 'ENOTSUP'].includes(codeOf(error)))

@@ -1,8 +1,10 @@
 /** Stores secrets in files that only the daemon's user can read. */
 
 import { randomBytes } from 'node:crypto';
+import { closeSync, fsync, openSync } from 'node:fs';
 import { constants, open, readFile, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { promisify } from 'node:util';
 import { toHex } from '../bytes.ts';
 import { isWindows } from '../operating-system.ts';
 import type { RandomSource } from '../ports/random.ts';
@@ -81,6 +83,6 @@ export async function readOrCreateSecret(path: string, random: RandomSource): Pr
 export async function syncPath(path: string): Promise<void> {
   // Windows cannot flush a directory, and NTFS journals its entries.
   if (isWindows && (await stat(path)).isDirectory()) return;
-  await using directory = await open(path, isWindows ? 'r+' : 'r');
-  await directory.sync();
+  const fd = openSync(path, isWindows ? 'r+' : 'r');
+  await promisify(fsync)(fd).finally(() => closeSync(fd));
 }

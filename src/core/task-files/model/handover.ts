@@ -8,7 +8,7 @@ export const handoverHeader = 'muster-handover';
 /** The length of a UUID. */
 export const handoverTokenBytes = 36;
 /** For a smaller file, the second connection saves nothing. */
-export const handoverBytesMin = 16 << 20;
+export const handoverBytesMin = 128 << 10;
 
 /** Undefined unless `apiSocketPath` is the socket in a data directory. The result is no longer than it. */
 export function handoverPathOf(apiSocketPath: string): string | undefined {
