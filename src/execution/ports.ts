@@ -23,7 +23,7 @@ import type { ReplicaFiles } from '../domain/tasks/replica-files.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model.ts';
-import type { SmallFile } from './model/small-files.ts';
+import type { SmallInput } from './model/small-files.ts';
 import type { EndedAttempts } from './mounts/nfs/model.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
 import type { EntryMode, Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
@@ -385,7 +385,7 @@ export interface Launch {
    */
   readonly bundle?: string;
   /** Files to create in the working directory. Requires the level `sandbox`, and no image. */
-  readonly inputs?: readonly SmallFile[];
+  readonly inputs?: readonly SmallInput[];
   /** Called when `inputs` have been written. Only `workDirectoriesStep` sets it. */
   readonly onInputsPlaced?: () => void;
   /** May be empty if there is an image, in which case the image's default command runs. */

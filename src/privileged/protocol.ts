@@ -110,11 +110,14 @@ const launch = fields({
         mode: upTo(0o777),
         ...optional({
           base64: Type.String({ maxLength: 2 * taskLimits.smallFilesBytesMax }),
+          sizeBytes: upTo(taskLimits.itemInputBytesMax),
           modifiedAt: Type.Number(),
         }),
       }),
       { maxItems: taskLimits.smallFilesMax },
     ),
+    /** The tag of the descriptors for the `inputs` that have `sizeBytes`, in their order. */
+    passedFiles: socket,
     entrypoint: Texts,
     container: ContainerOptions,
     privileged: Flag,
@@ -180,7 +183,7 @@ const launch = fields({
   // The daemon must not choose a namespace to join, files of the host, or the owner's caps.
 } satisfies Record<
   Exclude<
-    keyof Launch,
+    keyof Launch | 'passedFiles',
     | 'joinedNetwork'
     | 'joinNetwork'
     | 'gpuBinds'
@@ -385,10 +388,19 @@ export const privilegedOperations = {
   ).returns<void>(),
   /** Only needed if `driver.exited` had no summary. */
   'files.summarize': operation(fields({ directory })).returns<ExitSummary>(),
-  /** Sends the log's descriptor over the socket. The body is `LogFile.changes`. */
-  'files.openLog': operation(fields({ directory, stream, isFollowed: Flag, socket })).returns<
-    (WithBody & { readonly startBytes: number }) | undefined
-  >(),
+  /**
+   * Sends a read-only descriptor over the socket: of a log, or of a file that an item has written. The body
+   * is `LogFile.changes`.
+   */
+  'files.open': operation(
+    fields({
+      file: Type.Union([
+        fields({ directory, stream, isFollowed: Flag }),
+        fields({ key, path: Text }),
+      ]),
+      socket,
+    }),
+  ).returns<(Partial<WithBody> & { readonly startBytes: number }) | undefined>(),
   'files.clearWork': operation(fields({ directory })).returns<void>(),
   'files.retire': operation(
     fields({

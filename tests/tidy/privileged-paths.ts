@@ -12,6 +12,8 @@ const confined = /\/confined[/-]/;
 export const pathExemptions: Readonly<Record<string, string>> = {
   'src/core/task-files/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
   'src/core/task-files/work-files.ts': 'runs in the daemon, and opens only files of its blob cache',
+  'src/privileged/client/remote-driver.ts':
+    'runs in the daemon, and opens only files of its blob cache',
   'src/core/task-files/file-systems.ts':
     'opens nothing: it reads links to select a mount, and queries only mount points',
   'src/core/task-files/path-directory.ts':

@@ -5,12 +5,16 @@ import { features } from './placement/demand.ts';
 import { lendingWith, TestCluster } from './testing/cluster.ts';
 
 /** Starts an array on nodes with one slot each, and ends its first task. */
-function afterFirst({ spec = {}, failFast = false, nodes = ['a'], runMs = 5 } = {}) {
+function afterFirst({ spec = {}, failFast = false, nodes = ['a'], runMs = 5, inputBytes = 0 } = {}) {
   const cluster = new TestCluster();
   const lending = lendingWith({ directories: ['/data'], writable_directories: ['/data'] });
   for (const node of nodes)
     cluster.join(node, { cpus: 1, lending: { ...lending, cpus: 1 }, features: [...features] });
-  cluster.addArray(100, { resources: { cpus: 1 }, ...spec }, { failFast });
+  const inputOf = (index: number) => ({
+    inputs: [{ path: 'in', sha256: String(index).padStart(64, '0'), size_bytes: inputBytes }],
+  });
+  const ownSpecOf = inputBytes > 0 ? inputOf : undefined;
+  cluster.addArray(100, { resources: { cpus: 1 }, ...spec }, { failFast }, ownSpecOf);
   const assigned = () =>
     [...cluster.stored.values()]
       .filter(({ state, nodeId }) => state === 'assigned' && nodeId === 'a')
@@ -30,6 +34,11 @@ test('bundles of short tasks grow, and each holds one reservation until its last
     }
   }
   assert.equal(cluster.reserved('a'), 0);
+});
+
+test('a bundle has as many large inputs as a node may fetch ahead', () => {
+  for (const [inputBytes, size] of [[3 << 20, 4], [12 << 20, 3], [33 << 20, 1]])
+    assert.equal(afterFirst({ inputBytes }).assigned().length, size);
 });
 
 test('a task with a higher priority gets the slot after the current bundle', () => {

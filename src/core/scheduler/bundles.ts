@@ -24,8 +24,6 @@ const targetMs = taskLimits.bundleWaitMsMax / 3;
 const growthMax = 4;
 /** The time that a slow node needs to start a task, in addition to its run time. */
 const launchMs = 20;
-/** A node fetches the inputs of a whole bundle at once. This limits those that only one task needs. */
-const ownInputBytesMax = 1 << 20;
 
 /** The tasks of an array that share one reservation. Most long tasks are alone in theirs. */
 interface Bundle {
@@ -195,7 +193,9 @@ export class Bundles {
     const open = placed.flatMap((first) => {
       const bundle = this.#bundles.get(first);
       const sizeMax = bundle ? sizeMaxOf(bundle) : 1;
-      return bundle && mayLead(first, bundle.node, nodes()) ? { first, bundle, sizeMax } : [];
+      return bundle && mayLead(first, bundle.node, nodes())
+        ? { first, bundle, sizeMax, inputBytes: 0 }
+        : [];
     });
     for (const [array, turns] of Map.groupBy(open, ({ bundle }) => bundle.array)) {
       const tasks = [...this.#tasksOf(array.id)];
@@ -209,6 +209,8 @@ export class Bundles {
           bundle.node.allocation.tasks.size >= taskLimits.attemptsPerNodeMax;
         const task = isFull ? undefined : queued.next().value;
         if (task === undefined || !isAlike(first, task)) continue;
+        turn.inputBytes += ownInputBytes(first, task);
+        if (turn.inputBytes > taskLimits.bundleInputBytesMax) continue;
         this.#join(bundle, task);
         yield [task, bundle.node];
         first.record.bundle = bundle.id;
@@ -315,8 +317,12 @@ function mayWait({ record, failures, recalledFor }: ActiveTask): boolean {
 }
 
 function isAlike(first: ActiveTask, task: ActiveTask): boolean {
-  if (task.demandKey !== first.demandKey || task.account !== first.account) return false;
+  return task.demandKey === first.demandKey && task.account === first.account;
+}
+
+/** The size of the inputs that a task does not share with the first of its bundle. */
+function ownInputBytes(first: ActiveTask, task: ActiveTask): number {
   const shared = new Set(blobsOf(first.record.spec).map(({ sha256 }) => sha256));
   const own = blobsOf(task.record.spec).filter(({ sha256 }) => !shared.has(sha256));
-  return own.reduce((sum, blob) => sum + blob.size_bytes, 0) <= ownInputBytesMax;
+  return own.reduce((sum, blob) => sum + blob.size_bytes, 0);
 }

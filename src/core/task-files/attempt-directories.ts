@@ -27,6 +27,7 @@ import {
   type OutputStream,
 } from '../../execution/exec-driver/output/oldest-output.ts';
 import { writableCopiesDirectory } from '../../execution/images/model/image-paths.ts';
+import { sizeOfSmallFile } from '../../execution/model/small-files.ts';
 import { hasOverlay, readTrees } from '../../execution/mounts/work-overlay.ts';
 import type { AttemptKey } from '../../execution/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -443,6 +444,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return { stdout, stderr, written, hasRoom: await this.reclaimSpace() };
   }
 
+  async openItemFile(key: AttemptKey, path: string): Promise<number | undefined> {
+    return this.#items?.openFile(this.#active(key), path);
+  }
+
   async #writtenIn(directory: string): Promise<WrittenFiles> {
     const name = this.#nameOf(directory);
     using _ = await this.accounts.hold(directory);
@@ -637,14 +642,16 @@ function nameOf({ taskId, attempt }: AttemptKey): string {
 }
 
 function summaryOf({ stdout, stderr, files: all, inputs }: ItemEnd): Omit<ExitSummary, 'hasRoom'> {
-  const sizeOf = (base64 = '') => Buffer.byteLength(base64, 'base64');
-  const tailOf = (base64: string) => ({ size_bytes: sizeOf(base64), tail_base64: base64 });
+  const tailOf = (base64: string) => ({
+    size_bytes: Buffer.byteLength(base64, 'base64'),
+    tail_base64: base64,
+  });
   const files = all.filter(({ path }) => !inputs.includes(path));
-  const regular = files.filter(({ base64 }) => base64 !== undefined);
+  const regular = files.filter((file) => sizeOfSmallFile(file) !== undefined);
   const written = {
     files: regular.map(({ path }) => ({ path, mayBeInput: false })),
     count: regular.length,
-    diskBytes: all.reduce((sum, { base64 }) => sum + sizeOf(base64) + blockBytes, 0),
+    diskBytes: all.reduce((sum, file) => sum + (sizeOfSmallFile(file) ?? 0) + blockBytes, 0),
   };
   return { stdout: tailOf(stdout), stderr: tailOf(stderr), written, files };
 }

@@ -397,10 +397,15 @@ export class ProcessWorkFiles implements WorkFiles {
   }
 
   stream(key: WorkKey, listed: readonly ProducedFile[], isPacked: boolean): FileStream {
-    const open = (files: readonly ProducedFile[]) =>
-      this.#inWork(key, ({ channel, descriptors }, work) =>
+    const open = async (files: readonly ProducedFile[]) => {
+      const [first] = files;
+      const isOfItem = first?.isOfItem && files.length === 1;
+      const fd = isOfItem ? await this.#directories.openItemFile(key, first.source) : undefined;
+      if (fd !== undefined) return [descriptor(fd)];
+      return await this.#inWork(key, ({ channel, descriptors }, work) =>
         receiveDescriptors(descriptors, () => channel.call('open', { work, files })),
       );
+    };
     return streamOf({ open }, listed, isPacked);
   }
 

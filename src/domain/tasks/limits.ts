@@ -193,8 +193,12 @@ export const taskLimits = {
   bundleWaitMsMax: 1200,
   /** Files and directories of a task that travel with its bundle. More are transferred one by one. */
   smallFilesMax: 16,
-  /** Total size of those files. */
+  /** The part of those files that is sent in messages. The others are passed as descriptors. */
   smallFilesBytesMax: 64 << 10,
+  /** Total size of the inputs that travel with a bundle. Copying more takes far longer than a directory. */
+  itemInputBytesMax: 8 << 20,
+  /** Total size of the inputs that only one task of a bundle needs, and that the node fetches ahead. */
+  bundleInputBytesMax: 32 << 20,
   /** Size of one command argument or environment variable value. */
   argumentBytesMax: 128 << 10,
   /** Environment variables per task. */

@@ -1,19 +1,22 @@
 /** The daemon's proxy for the attempt directories, which only the privileged process can access. */
 
 import { closeSync } from 'node:fs';
+import { Readable } from 'node:stream';
 import type {
   AttemptDirectories,
   ExitSummary,
 } from '../../core/task-files/ports/attempt-directories.ts';
 import type { AttemptKey } from '../../execution/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { InputOf } from '../../lib/rpc/operations.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
   createSocketPair,
   receiveMessage,
   tooManyFiles,
 } from '../../lib/system/descriptor-passing.ts';
-import { offerSocket } from '../socket-handover.ts';
+import type { PrivilegedOperations } from '../protocol.ts';
+import { callWithDescriptors, offerSocket } from '../socket-handover.ts';
 import type { PrivilegedConnection } from './connection.ts';
 import { keyOf } from './remote-driver.ts';
 
@@ -36,6 +39,24 @@ export function remoteDirectories(
     });
     return { keys, done };
   };
+  async function open(file: InputOf<PrivilegedOperations['files.open']>['file']) {
+    const channel = await connection.channel();
+    const pair = createSocketPair();
+    if (pair === undefined) throw tooManyFiles();
+    try {
+      const opened = await callWithDescriptors(connection.home, clock, [pair[1]], (socket) =>
+        channel.call('files.open', { file, socket }),
+      );
+      if (!opened) return undefined;
+      const message = receiveMessage(pair[0]);
+      if (typeof message === 'object' && message.fd !== undefined)
+        return { ...opened, fd: message.fd };
+      opened.body?.destroy();
+      throw tooManyFiles();
+    } finally {
+      for (const fd of pair) closeSync(fd);
+    }
+  }
   let isStarted = false;
   let isWritable = true;
   connection.onReconnect(async (channel) => {
@@ -95,22 +116,12 @@ export function remoteDirectories(
       return summary ?? (await connection.call('files.summarize', { directory }));
     },
     async openLog(directory, stream, isFollowed) {
-      const channel = await connection.channel();
-      const pair = createSocketPair();
-      if (pair === undefined) throw tooManyFiles();
-      try {
-        const socket = offerSocket(connection.home, pair[1]);
-        const log = await channel.call('files.openLog', { directory, stream, isFollowed, socket });
-        if (!log) return undefined;
-        const message = receiveMessage(pair[0]);
-        if (typeof message === 'object' && message.fd !== undefined)
-          return { fd: message.fd, startBytes: log.startBytes, changes: log.body };
-        log.body.destroy();
-        throw tooManyFiles();
-      } finally {
-        for (const fd of pair) closeSync(fd);
-      }
+      const log = await open({ directory, stream, isFollowed });
+      return (
+        log && { fd: log.fd, startBytes: log.startBytes, changes: log.body ?? Readable.from([]) }
+      );
     },
+    openItemFile: async (key, path) => (await open({ key: keyOf(key), path }))?.fd,
     clearWork: (directory) => connection.call('files.clearWork', { directory }),
     retire(key, keep) {
       for (const directory of summaries.keys())

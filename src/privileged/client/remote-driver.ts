@@ -3,6 +3,7 @@
  * adopt the running attempts, so the worker does not notice.
  */
 
+import { closeSync, openSync } from 'node:fs';
 import { PassThrough, type Writable } from 'node:stream';
 import type { ExitSummary } from '../../core/task-files/ports/attempt-directories.ts';
 import type { ImageCheck } from '../../domain/runtimes/image-check.ts';
@@ -19,6 +20,7 @@ import type {
 } from '../../execution/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { callWithDescriptors } from '../socket-handover.ts';
 import type { PrivilegedChannel, PrivilegedConnection } from './connection.ts';
 
 /** An attempt whose exit has not been reported yet. */
@@ -83,7 +85,26 @@ export class RemoteDriver implements WorkerDriver {
 
   async launch(launch: Launch): Promise<void> {
     const channel = await this.#connection.channel();
-    await this.#track(channel, launch, channel.call('driver.launch', launch));
+    await this.#track(channel, launch, this.#callLaunch(channel, launch));
+  }
+
+  /** Root opens no path for the daemon, so the inputs that are files go as descriptors. */
+  async #callLaunch(channel: PrivilegedChannel, { inputs, ...others }: Launch): Promise<void> {
+    using opened = new DisposableStack();
+    const fds: number[] = [];
+    const listed = inputs?.map(({ source, ...input }) => {
+      if (source !== undefined)
+        fds.push(
+          typeof source === 'number' ? source : opened.adopt(openSync(source, 'r'), closeSync),
+        );
+      return input;
+    });
+    const launch = { ...others, ...(listed && { inputs: listed }) };
+    if (fds.length === 0) return await channel.call('driver.launch', launch);
+    await callWithDescriptors(this.#connection.home, this.#clock, fds, (passedFiles) => {
+      opened.dispose();
+      return channel.call('driver.launch', { ...launch, passedFiles });
+    });
   }
 
   async adopt(

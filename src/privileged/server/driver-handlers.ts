@@ -7,6 +7,7 @@ import { throwImageNotFound } from '../../execution/images/model/image-errors.ts
 import type { AttemptKey, DriverEvents, ImageSource } from '../../execution/ports.ts';
 import { withResolvedPaths } from '../../execution/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { tooManyFiles } from '../../lib/system/descriptor-passing.ts';
 import { readLendingRules } from '../lending-rules.ts';
 import type { AttemptStart } from '../protocol.ts';
 import { assertGpuDevices, assertOwnDirectory } from './owner-rules.ts';
@@ -46,9 +47,18 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
   return {
     'driver.start': () => driver.start(relayEvents(context)),
     'driver.stop': () => driver.stop(),
-    async 'driver.launch'(launch) {
+    async 'driver.launch'({ passedFiles, ...launch }) {
+      using held = new DisposableStack();
+      const passed = passedFiles === undefined ? [] : context.sockets.takeAll(passedFiles);
+      const fds = passed.map((file) => held.use(file).fd);
       assertOwnDirectory(attemptsDirectory, launch);
-      await driver.launch(launch);
+      const inputs = launch.inputs?.map((input) => {
+        if (input.sizeBytes === undefined) return input;
+        const source = fds.shift();
+        if (source === undefined) throw tooManyFiles();
+        return { ...input, source };
+      });
+      await driver.launch({ ...launch, ...(inputs && { inputs }) });
     },
     async 'driver.testGpu'(request) {
       assertGpuDevices(request.devices);

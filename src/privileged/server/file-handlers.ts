@@ -52,14 +52,18 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     },
     'files.evictTrees': (eviction) => directories.evictTrees(eviction),
     'files.summarize': ({ directory }) => directories.summarize(checked(directory)),
-    async 'files.openLog'({ directory, stream, isFollowed, socket }) {
+    async 'files.open'({ file, socket }) {
       using offered = sockets.take(socket);
-      const log = await directories.openLog(checked(directory), stream, isFollowed);
-      if (log === undefined) return undefined;
+      const log =
+        'stream' in file
+          ? await directories.openLog(checked(file.directory), file.stream, file.isFollowed)
+          : undefined;
+      const fd = 'key' in file ? await directories.openItemFile(file.key, file.path) : log?.fd;
+      if (fd === undefined) return undefined;
       // The daemon reports a descriptor that does not arrive.
-      sendMessage(offered.fd, { byte: 0, fd: log.fd });
-      closeSync(log.fd);
-      return { startBytes: log.startBytes, body: log.changes };
+      sendMessage(offered.fd, { byte: 0, fd });
+      closeSync(fd);
+      return log ? { startBytes: log.startBytes, body: log.changes } : { startBytes: 0 };
     },
     'files.clearWork': ({ directory }) => directories.clearWork(checked(directory)),
     async 'files.retire'({ keys, keep }) {

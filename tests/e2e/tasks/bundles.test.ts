@@ -1,6 +1,7 @@
 /** End-to-end tests of short tasks in bundles: their cost, and their results through failures. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import {
   closeSync,
@@ -183,6 +184,39 @@ describe('short tasks of two accounts on two nodes', { skip: testDiskSkipReason(
         readFileSync(join(directory, 'out', name), 'utf8'),
         join(directory, name).repeat(2),
       );
+  });
+
+  test('files of any size reach the right items, and only the changed ones return', async () => {
+    const directory = await bed.sharedDirectory('sizes');
+    const sizes = [0, 40_000, 65_537, 300_001, 1_500_000, 20, 70_000];
+    const contents = new Map(
+      numbers(140).map((name, at) => [name, randomBytes(sizes[at % sizes.length] ?? 0)]),
+    );
+    for (const [name, content] of contents) writeFileSync(join(directory, name), content);
+    // Some edit their input without changing its size, and some need a directory after their exit.
+    const script = `cat {/} {/} >{/}.out; case {/} in
+      *3) tr a b <{/}.out | head -c $(wc -c <{/}) 1<>{/};; *8) cp {/} .{/};; esac`;
+    const results = join(directory, 'results');
+    const { exitCode, stderr } = await controller.muster(
+      ['map', '--input', '{}:{/}', '--output', '.', '--output-dir', results, script],
+      {
+        stdin: numbers(140)
+          .map((name) => `${join(directory, name)}\n`)
+          .join(''),
+      },
+    );
+    assert.equal(exitCode, 0, stderr);
+    const expected = [...contents].flatMap(([name, content]): [string, Uint8Array][] => {
+      const edited = content.map((byte) => (byte === 97 ? 98 : byte));
+      const result: [string, Uint8Array] = [`${name}.out`, Buffer.concat([content, content])];
+      return name.endsWith('3') && !content.equals(edited) ? [result, [name, edited]] : [result];
+    });
+    for (const [name, content] of expected)
+      assert.ok(readFileSync(join(results, name)).equals(content), name);
+    assert.deepEqual(
+      readdirSync(results).filter((name) => /^\d*[^3]$/.test(name)),
+      [],
+    );
   });
 
   test('no command runs twice when both daemons are killed', async () => {

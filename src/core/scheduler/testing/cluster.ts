@@ -278,11 +278,12 @@ export class TestCluster {
     count: number,
     spec: Partial<TaskSpec> = {},
     terms: Partial<ArrayTerms> = {},
+    ownSpecOf: (index: number) => Partial<TaskSpec> = () => ({}),
   ): readonly string[] {
     const id = `g${this.#arrays.size + 1}`;
     this.#arrays.set(id, { ...arrayTerms(id, spec), ...terms });
     const tasks = Array.from({ length: count }, (_, index) => ({
-      ...newRecord(makeTaskId(this.at.wallMs, ++this.#count, 0), spec),
+      ...newRecord(makeTaskId(this.at.wallMs, ++this.#count, 0), { ...spec, ...ownSpecOf(index) }),
       group: { kind: 'array', id, generation: 0, index } as const,
     }));
     this.handle({ type: 'submit', tasks });

@@ -3,7 +3,7 @@
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { withoutPackageInputs } from '../../../domain/tasks/packages.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import type { TaskSpec, TreeEntry } from '../../../domain/tasks/spec.ts';
 import { isPlainPath } from '../../../execution/model/small-files.ts';
 
 /** Whether the node puts files into the working directory before the launch, other than volume seeds. */
@@ -21,10 +21,8 @@ export function endsWithFiles({ outputs = [], memory_outputs = [] }: TaskSpec): 
   return outputs.length > 0 || memory_outputs.length > 0;
 }
 
-/**
- * Whether all the files that an attempt starts with, and that it is expected to write, are small and plain.
- */
-export function filesTravelWithBundle({ bundle, spec }: Assignment): boolean {
+/** Whether the files that an attempt starts with, and that it is expected to write, are few and plain. */
+export function filesTravelWithBundle({ bundle, spec, ownInputs = 0 }: Assignment): boolean {
   const { inputs = [], outputs = [], ...others } = withoutPackageInputs(spec);
   if (
     bundle === undefined ||
@@ -33,9 +31,16 @@ export function filesTravelWithBundle({ bundle, spec }: Assignment): boolean {
     endsWithFiles(others)
   )
     return false;
+  const totalBytes = inputs.reduce((sum, file) => sum + file.size_bytes, 0);
+  const own = ownInputs > 0 ? (spec.inputs ?? []).slice(-ownInputs) : [];
+  // Only its time shows whether such a file has changed, and a large one of all items is better mounted.
+  const mayBePassed = (file: TreeEntry) =>
+    (file.directory === true || file.modified_at_ms !== undefined) &&
+    (file.size_bytes < taskLimits.mountedInputBytesMin || own.includes(file));
+  const mayPassAll = () => totalBytes <= taskLimits.itemInputBytesMax && inputs.every(mayBePassed);
   return (
     inputs.length + outputs.length <= taskLimits.smallFilesMax &&
-    inputs.reduce((sum, file) => sum + file.size_bytes, 0) <= taskLimits.smallFilesBytesMax &&
+    (totalBytes <= taskLimits.smallFilesBytesMax || mayPassAll()) &&
     inputs.every((file) => file.link === undefined && isPlainPath(file.path)) &&
     outputs.every(isPlainPath)
   );

@@ -44,7 +44,7 @@ export interface ExitSummary {
   readonly stdout: OutputTail;
   readonly stderr: OutputTail;
   readonly written: WrittenFiles;
-  /** The content of `written`, and the new directories, if the attempt has no directory. */
+  /** The files of `written`, and the new directories, if the attempt has no directory. */
   readonly files?: readonly SmallFile[];
   /** See `reclaimSpace`. */
   readonly hasRoom: boolean;
@@ -161,6 +161,11 @@ export interface AttemptDirectories {
   evictTrees(eviction: TreeEviction): Promise<void>;
   /** Call this once after each exit. It also frees space, like `reclaimSpace`. */
   summarize(directory: string): Promise<ExitSummary>;
+  /**
+   * Opens a file that `ExitSummary.files` lists without its content. The caller must close the descriptor.
+   * Undefined if the attempt has got a directory since then.
+   */
+  openItemFile(key: AttemptKey, path: string): Promise<number | undefined>;
   /** Deletes a finished attempt's working directory before its result is acknowledged. */
   clearWork(directory: string): Promise<void>;
   /**

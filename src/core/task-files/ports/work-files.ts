@@ -62,6 +62,8 @@ export interface RetainedFiles {
 
 /** A file, directory or link that a task produced, found after all of its processes have exited. */
 export interface ProducedFile {
+  /** The file comes from `ExitSummary.files`, so its attempt may still have no directory. */
+  readonly isOfItem?: boolean;
   /** Relative to the working directory, separated by `/`. */
   readonly path: string;
   /** `path` with its symbolic links resolved. Escaped as in byte-names.ts. */

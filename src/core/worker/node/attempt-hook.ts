@@ -14,7 +14,7 @@ import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import type { AttemptReasonCode, Readiness } from '../../../domain/tasks/outcome.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import type { SmallFile } from '../../../execution/model/small-files.ts';
+import type { SmallInput } from '../../../execution/model/small-files.ts';
 import type { DriverExit, Login } from '../../../execution/ports.ts';
 import { type ErrorReason, MusterError } from '../../../lib/errors.ts';
 import type { Ending } from '../../scheduler/attempt-result.ts';
@@ -69,7 +69,7 @@ export interface Prepared extends Fetched {
   /** See `Launch.watchedTree`. */
   readonly watchedTree?: string;
   /** See `Launch.inputs`. */
-  readonly inputs?: readonly SmallFile[];
+  readonly inputs?: readonly SmallInput[];
   /** See `Launch.login`. Such an attempt gets no rank variables, because it starts its own processes. */
   readonly login?: Login;
   /** See `Launch.hasProgram`. */

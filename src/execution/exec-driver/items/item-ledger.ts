@@ -1,14 +1,16 @@
 /**
  * The attempts of job arrays that have no directory. Each is a few lines in one file, until it runs for long,
- * leaves more than fits in a line, is inspected, or is running when the next daemon starts.
+ * leaves many files or much output, is inspected, or is running when the next daemon starts.
  *
  * An item is waiting, running (it has `spare`) or ended (it has `end`). In any state, `giveDirectory` turns
  * it into an ordinary attempt. Invariants: a state is in the file before it has any effect, and an attempt
  * that has a directory is not an item. Like attempt directories, the file is never flushed.
+ *
+ * A file of an ended item that does not fit in its line is *held*: it has a hard link in `items.files`.
  */
 
 import * as fs from 'node:fs';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
@@ -53,6 +55,7 @@ interface Item {
 
 export class ItemLedger {
   readonly #path: string;
+  readonly #heldDirectory: string;
   /** By the path that the directory would have. */
   readonly #items = new Map<string, Item>();
   #recovery: Promise<void> | undefined;
@@ -64,6 +67,7 @@ export class ItemLedger {
 
   constructor(attemptsDirectory: string) {
     this.#path = join(attemptsDirectory, 'items');
+    this.#heldDirectory = join(attemptsDirectory, 'items.files');
   }
 
   /** Loads the items of the previous daemon. Needs no free disk space, and never rejects. */
@@ -78,8 +82,44 @@ export class ItemLedger {
       for (const [directory, item] of items) this.#items.set(directory, item);
       for (const [directory, item] of items)
         if (!recoverItem(directory, item, bootId)) this.remove(directory);
+      tries(() => this.#sweepHeld());
       this.#bootId = bootId;
     }));
+  }
+
+  #sweepHeld(): void {
+    fs.mkdirSync(this.#heldDirectory, { recursive: true, mode: 0o700 });
+    const kept = new Set(this.entries().flatMap(([it, { end }]) => this.#heldPaths(it, end)));
+    for (const name of fs.readdirSync(this.#heldDirectory))
+      if (!kept.has(join(this.#heldDirectory, name)))
+        fs.unlinkSync(join(this.#heldDirectory, name));
+  }
+
+  /** Where the file at an index of `ItemEnd.files` is held. */
+  heldPath(directory: string, index: number): string {
+    return join(this.#heldDirectory, `${basename(directory)}.${index}`);
+  }
+
+  #heldPaths(directory: string, end: ItemEnd | undefined): readonly string[] {
+    const files = end?.files ?? [];
+    return files.flatMap((file, index) => (isHeld(file) ? this.heldPath(directory, index) : []));
+  }
+
+  /** Removes the links of an end that has not been recorded. */
+  releaseHeld(directory: string): void {
+    if (this.#items.get(directory)?.end) return;
+    for (let index = 0; index < taskLimits.smallFilesMax; index++)
+      tries(() => fs.rmSync(this.heldPath(directory, index), { force: true }));
+  }
+
+  /** Opens a held file for reading. Undefined if the attempt is not an item with such a file. */
+  openFile(directory: string, path: string): number | undefined {
+    const files = this.#items.get(directory)?.end?.files ?? [];
+    const index = files.findIndex((file) => file.path === path && isHeld(file));
+    if (index < 0) return undefined;
+    using held = Directory.open(this.#heldDirectory);
+    const name = basename(this.heldPath(directory, index));
+    return held.openDescriptor(name, 'file', fs.constants.O_RDONLY);
   }
 
   entries(): readonly (readonly [directory: string, Item])[] {
@@ -131,11 +171,12 @@ export class ItemLedger {
     if (item.spare && !item.end) {
       takeSpare(directory, item.spare, item);
       item.onDirectory?.();
-    } else writeDirectory(directory, item);
+    } else writeDirectory(directory, item, (index) => this.heldPath(directory, index));
     this.remove(directory);
   }
 
   remove(directory: string): void {
+    const held = this.#heldPaths(directory, this.#items.get(directory)?.end);
     if (!this.#items.delete(directory)) return;
     // Without this line, the next daemon repeats a report, which the controller ignores.
     tries(() => {
@@ -144,6 +185,7 @@ export class ItemLedger {
       this.#sizeBytes = 0;
       this.#rewrittenBytes = 0;
     });
+    for (const path of held) tries(() => fs.unlinkSync(path));
   }
 
   #append(directory: string, change: Partial<Item> | null): void {
@@ -169,6 +211,8 @@ export class ItemLedger {
     return fd;
   }
 }
+
+const isHeld = ({ sizeBytes }: SmallFile) => sizeBytes !== undefined;
 
 export function writeAt(fd: number, bytes: Buffer, position: number): void {
   for (let at = 0; at < bytes.length; )
@@ -201,11 +245,13 @@ function recoverItem(directory: string, item: Item, bootId: string): boolean {
   if (fs.existsSync(directory)) return false;
   // After a power cut, any item may have started, and a spare directory can mix the files of several.
   const isSameBoot = item.bootId === bootId;
-  if (end || (isSameBoot && !spare)) return true;
+  // The content of a held file may not have reached the disk, so such an item counts as lost.
+  if (end ? isSameBoot || !end.files.some(isHeld) : isSameBoot && !spare) return true;
+  const { end: _lost, ...unfinished } = item;
   tries(() =>
     isSameBoot && spare && isSpareOf(spare, item)
       ? takeSpare(directory, spare, item)
-      : writeDirectory(directory, item),
+      : writeDirectory(directory, unfinished, () => ''),
   );
   return false;
 }
@@ -226,7 +272,7 @@ function takeSpare(directory: string, spare: string, item: Item): void {
 }
 
 /** Builds the directory of a waiting or ended item, under a name that hides it until it is complete. */
-function writeDirectory(directory: string, item: Item): void {
+function writeDirectory(directory: string, item: Item, heldPath: (index: number) => string): void {
   const { assignment, end } = item;
   const draft = join(directory, '../../items.draft');
   const write = (name: string, content: string | Buffer) =>
@@ -239,7 +285,9 @@ function writeDirectory(directory: string, item: Item): void {
     const createdAt = new Date(end.record.launchedAt - fileTimeLagMs);
     fs.utimesSync(join(draft, assignmentFile), createdAt, createdAt);
     using work = Directory.open(join(draft, 'work'));
-    writeSmallTree(work, end.files);
+    writeSmallTree(work, end.files, (file, target) =>
+      fs.linkSync(heldPath(end.files.indexOf(file)), target),
+    );
     write('stdout', Buffer.from(end.stdout, 'base64'));
     write('stderr', Buffer.from(end.stderr, 'base64'));
     write(launchRecordFile, JSON.stringify(end.record));

@@ -27,7 +27,13 @@ import { leaseEnd, type Runner, type SharedSandbox, writeLease } from '../runner
 import { writeScript } from '../runner/runner-homes.ts';
 import { exitReport, finalUsage } from '../settle-attempt.ts';
 import { groupSince, lendDirectories, sandboxDirectoryOf } from '../shared-sandbox.ts';
-import { listSmallTree, readSmallTree, removeSmallTree, writeSmallTree } from './small-trees.ts';
+import {
+  listSmallTree,
+  readSmallTree,
+  removeSmallTree,
+  versionOf,
+  writeSmallTree,
+} from './small-trees.ts';
 import { SpareDirectory } from './spare-directory.ts';
 
 /** A shell uses this status and higher ones for start errors and signals, which need a diagnosis. */
@@ -42,6 +48,8 @@ interface Spare {
   readonly pipes: string;
   /** Those of the latest item. */
   inputs: readonly SmallFile[];
+  /** The result of `writeSmallTree` for them. */
+  versions?: ReadonlyMap<string, string>;
 }
 
 export class SandboxItems {
@@ -114,7 +122,7 @@ export class SandboxItems {
     directory.record.write(JSON.stringify(record));
     directory.script.write(scriptOf(deps, launch, record));
     spare.inputs = launch.inputs ?? [];
-    writeSmallTree(directory.work, spare.inputs);
+    spare.versions = writeSmallTree(directory.work, spare.inputs);
     launch.onInputsPlaced?.();
     items.update(launch.directory, {
       spare: directory.path,
@@ -165,7 +173,7 @@ export class SandboxItems {
     if (!spare || attempt.wasSignalled) return undefined;
     let exit: DriverExit | undefined;
     try {
-      const result = readResult(host, attempt, spare, endedAt);
+      const result = readResult(this.#deps, attempt, spare, endedAt);
       if (!result) return undefined;
       items.update(attempt.facts.directory, { end: result.end });
       ({ exit } = result.end);
@@ -175,6 +183,7 @@ export class SandboxItems {
     } catch {
       // Until the result is in the ledger, everything is still in the sandbox and the spare directory.
       if (exit) void runner.leaveSandbox();
+      else items.releaseHeld(attempt.facts.directory);
     }
     return exit;
   }
@@ -189,9 +198,9 @@ export class SandboxItems {
 
 /** Returns undefined unless the item has exited by itself and has left little behind. */
 function readResult(
-  host: ExecHost,
+  { host, items }: ItemsDeps,
   attempt: Attempt,
-  { directory: spare, inputs }: Spare,
+  { directory: spare, inputs, versions }: Spare,
   endedAt: number,
 ) {
   const { directory, group } = attempt.facts;
@@ -211,9 +220,16 @@ function readResult(
     Math.min(taskLimits.outputTailBytesMax, record.outputBytes),
   );
   if (stdout === undefined || stderr === undefined) return undefined;
-  const files = readSmallTree(spare.work, work);
-  const unchanged = inputs.filter(({ path, base64 }) =>
-    files.some((file) => file.path === path && file.base64 === base64),
+  const files = readSmallTree(
+    spare.work,
+    work,
+    (index) => items.heldPath(directory, index),
+    inputs,
+  );
+  const unchanged = inputs.filter(({ path, base64, sizeBytes }) =>
+    sizeBytes === undefined
+      ? files.some((it) => it.path === path && it.base64 === base64 && it.sizeBytes === undefined)
+      : work.some((it) => it.path === path && versionOf(it.stats) === versions?.get(path)),
   );
   return {
     end: {

@@ -9,6 +9,7 @@ import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
 import { inputOfImage, type TaskSpec, type TreeEntry } from '../../../../domain/tasks/spec.ts';
 import { blobsOf, keepsState } from '../../../../domain/tasks/storage-spec.ts';
+import type { SmallInput } from '../../../../execution/model/small-files.ts';
 import { runtimeFor } from '../../../../execution/runtimes/model/runtimes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import type { ControllerFiles } from '../../../../platform/link/ports.ts';
@@ -43,18 +44,11 @@ export function inputsHook(
         (keepsTimes ? spec : withoutTimes(spec)).inputs?.filter(
           (file) => !isImageArchive(spec, file),
         ) ?? [];
-      if (inputs.length > 0 && isolationLevel === 'sandbox' && filesTravelWithBundle(assignment)) {
-        const read = async (file: TreeEntry) => {
-          if (file.directory) return { path: file.path, mode: 0o755, ...timeOf(file) };
-          const content = await deps.files.readSmallBlob(file.sha256, file.size_bytes);
-          return {
-            path: file.path,
-            mode: file.mode ?? 0o644,
-            ...timeOf(file),
-            base64: content.toString('base64'),
-          };
-        };
-        const readAll = () => unlessAborted(abort, Promise.all(inputs.map(read)));
+      const travels =
+        filesTravelWithBundle(assignment) &&
+        (keepsTimes || totalBytes(inputs) <= taskLimits.smallFilesBytesMax);
+      if (inputs.length > 0 && isolationLevel === 'sandbox' && travels) {
+        const readAll = () => unlessAborted(abort, smallInputsOf(deps.files, inputs));
         return { inputs: await attempt.timer.measure('inputs', readAll, totalBytes(inputs)) };
       }
       const uploads = uploadsOf(assignment);
@@ -103,6 +97,23 @@ export function inputsHook(
       return others.length > 0 ? { trees: others } : undefined;
     },
   };
+}
+
+function smallInputsOf(
+  files: Pick<ControllerFiles, 'fetchBlob' | 'readSmallBlob'>,
+  inputs: readonly TreeEntry[],
+): Promise<readonly SmallInput[]> {
+  let freeBytes: number = taskLimits.smallFilesBytesMax;
+  const read = async (entry: TreeEntry): Promise<SmallInput> => {
+    const { path, sha256, size_bytes: sizeBytes, mode = 0o644 } = entry;
+    const file = { path, mode, ...timeOf(entry) };
+    if (entry.directory) return { ...file, mode: 0o755 };
+    if (sizeBytes > freeBytes)
+      return { ...file, sizeBytes, source: await files.fetchBlob(sha256, sizeBytes) };
+    freeBytes -= sizeBytes;
+    return { ...file, base64: (await files.readSmallBlob(sha256, sizeBytes)).toString('base64') };
+  };
+  return Promise.all(inputs.map(read));
 }
 
 /**

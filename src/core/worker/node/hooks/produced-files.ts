@@ -9,7 +9,7 @@ import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
 import { mountTargetsOf } from '../../../../domain/tasks/setup.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import { keepsState } from '../../../../domain/tasks/storage-spec.ts';
-import type { SmallFile } from '../../../../execution/model/small-files.ts';
+import { type SmallFile, sizeOfSmallFile } from '../../../../execution/model/small-files.ts';
 import { toMusterError } from '../../../../lib/errors.ts';
 import { formatSize } from '../../../../lib/size.ts';
 import type { ProducedFile, WorkFiles } from '../../../task-files/ports/work-files.ts';
@@ -27,7 +27,9 @@ export async function findDeclared(
   report: Exited,
 ): Promise<readonly FoundFile[]> {
   const { outputs: globs = [] } = assignment.spec;
-  const small = report.files?.filter((it) => it.base64 !== undefined && globs.includes(it.path));
+  const small = report.files?.filter(
+    (it) => sizeOfSmallFile(it) !== undefined && globs.includes(it.path),
+  );
   if (globs.length === (small?.length ?? 0)) return small?.map(foundOf) ?? [];
   const isInput = inputTest(specWithReceived(assignment), report);
   const found = await workFiles.collectTree(assignment, globs);
@@ -115,7 +117,7 @@ function inputTest(spec: TaskSpec, { written }: Exited): (file: ProducedFile) =>
 }
 
 function foundOf(file: SmallFile): FoundFile {
-  const { path, base64 } = file;
-  const sizeBytes = Buffer.byteLength(base64 ?? '', 'base64');
-  return { ...file, source: path, sizeBytes, ...(base64 === undefined && { directory: true }) };
+  const sizeBytes = sizeOfSmallFile(file);
+  const kind = sizeBytes === undefined ? { directory: true } : { isOfItem: true };
+  return { ...file, source: file.path, sizeBytes: sizeBytes ?? 0, ...kind };
 }
