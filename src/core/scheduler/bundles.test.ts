@@ -5,7 +5,13 @@ import { features } from './placement/demand.ts';
 import { lendingWith, TestCluster } from './testing/cluster.ts';
 
 /** Starts an array on nodes with one slot each, and ends its first task. */
-function afterFirst({ spec = {}, failFast = false, nodes = ['a'], runMs = 5, inputBytes = 0 } = {}) {
+function afterFirst({
+  spec = {},
+  failFast = false,
+  nodes = ['a'],
+  runMs = 5,
+  inputBytes = 0,
+} = {}) {
   const cluster = new TestCluster();
   const lending = lendingWith({ directories: ['/data'], writable_directories: ['/data'] });
   for (const node of nodes)
@@ -37,7 +43,11 @@ test('bundles of short tasks grow, and each holds one reservation until its last
 });
 
 test('a bundle has as many large inputs as a node may fetch ahead', () => {
-  for (const [inputBytes, size] of [[3 << 20, 4], [12 << 20, 3], [33 << 20, 1]])
+  for (const [inputBytes, size] of [
+    [3 << 20, 4],
+    [12 << 20, 3],
+    [33 << 20, 1],
+  ])
     assert.equal(afterFirst({ inputBytes }).assigned().length, size);
 });
 

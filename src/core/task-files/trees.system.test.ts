@@ -13,7 +13,9 @@ import { withLaunchSteps } from '../../execution/launch-steps.ts';
 import { accountPathOf } from '../../execution/mounts/work-overlay.ts';
 import type { Driver, DriverExit } from '../../execution/ports.ts';
 import { detachMount } from '../../lib/linux/mount-api.ts';
+import { packTimes } from '../../lib/packed-times.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
 import { writeTree } from '../tasks/testing.ts';
 import { FileAttemptDirectories } from './attempt-directories.ts';
 import { workDirectoriesStep } from './launch-step.ts';
@@ -116,7 +118,19 @@ async function setUp(t: TestContext) {
   };
   const cached = () => fs.readdirSync(join(root, accountPathOf(account), 'trees')).length;
   const canMount = await files.canMountTrees(keyOf('any'));
-  return { root, archive, ahead, directories, files, counts, canMount, run, contentOf, cached };
+  return {
+    root,
+    blobOf,
+    archive,
+    ahead,
+    directories,
+    files,
+    counts,
+    canMount,
+    run,
+    contentOf,
+    cached,
+  };
 }
 
 const change = `umask 022; test -O log; test -O lib/deep; test "$(cat log)" = 1; printf 2 >>log
@@ -189,6 +203,92 @@ test('retained files keep their trees, and are readable after the mounts are los
   await directories.delete(keyOf('a'));
   await files.evictTrees('all');
   assert.equal(cached(), 0);
+});
+
+/** Entries are `directory/`, `file=content` or `link>target`. All entries of an archive have its time. */
+async function syncedTrees(t: TestContext) {
+  const { root, blobOf, files, directories, counts } = await setUp(t);
+  const trees = join(root, accountPathOf(account), 'trees');
+  const entryOf = (line: string) => {
+    const [name = '', value = ''] = line.split(/[=>]/);
+    const header = { name: Buffer.from(name), mode: 0o644, sizeBytes: 0 };
+    if (line.endsWith('/')) return [tarHeader({ ...header, type: '5' })];
+    if (line.includes('>')) return [tarHeader({ ...header, type: '2', link: Buffer.from(value) })];
+    const content = Buffer.alloc(paddedBytes(value.length));
+    return [tarHeader({ ...header, sizeBytes: content.write(value) }), content];
+  };
+  const specOf = (parts: readonly (readonly [number, string])[]) => ({
+    archives: parts.map(([, line]) =>
+      blobOf(Buffer.concat([...line.split(' ').flatMap(entryOf), tarEnd])),
+    ),
+    times: blobOf(packTimes(parts.map(([time, line]) => line.split(' ').map(() => time)))),
+  });
+  /** Returns a description of the tree, and the number of archives that were extracted. */
+  async function build(parts: readonly (readonly [number, string])[], taskId = 'a') {
+    const { archives, times } = specOf(parts);
+    counts.fetches = 0;
+    const name = await files.syncTree(endedUser(keyOf(taskId)), archives, times);
+    const script = `find . -mindepth 1 -printf '%p %y %n %l %T@\\n' | sort; grep -r '' . | sort; ls ..`;
+    const cwd = join(trees, name, 'files');
+    const listing = execFileSync('sh', ['-c', script], { cwd }).toString();
+    return { name, listing, extracted: counts.fetches - 1 };
+  }
+  return { trees, directories, build };
+}
+
+const unchangedParts = [
+  [1000, 'a/ a/1=one'],
+  [2000, 'b/ b/1=one b/empty/'],
+  [3000, 'c/ c/1=one'],
+] as const;
+
+test('an unused tree is changed in place, with the same result as an extraction', async (t) => {
+  const { trees, build } = await syncedTrees(t);
+  const versions = [
+    [
+      [4000, 'c/2=two c/d/ c/d/1=deep link>a'],
+      [5000, 'c/d/2=deep e=file'],
+    ],
+    [
+      [4000, 'c/2=new c/d/ link/ link/1=one'],
+      [5000, 'c/d/2=deep e=file'],
+    ],
+    [
+      [6000, 'c/d=file e/'],
+      [7000, 'e/1=one'],
+    ],
+    [
+      [8000, 'c/d=file e/'],
+      [7000, 'e/1=one'],
+    ],
+  ] as const;
+  const counts = [];
+  for (const version of versions) {
+    const patched = await build([...unchangedParts, ...version]);
+    assert.deepEqual(fs.readdirSync(trees), [patched.name]);
+    counts.push(patched.extracted);
+    fs.rmSync(join(trees, patched.name), { recursive: true });
+    const fresh = await build([...unchangedParts, ...version]);
+    assert.equal(fresh.extracted, 5);
+    assert.equal(patched.listing, fresh.listing);
+    fs.writeFileSync(join(trees, fresh.name, 'valid-env'), '');
+  }
+  assert.deepEqual(counts, [5, 1, 2, 1]);
+});
+
+test('a tree stays as it is if an attempt needs it, or if its archives overlap', async (t) => {
+  const { trees, directories, build } = await syncedTrees(t);
+  const first = [...unchangedParts, [4000, 'd=first']] as const;
+  const { name } = await build(first, 'kept');
+  await directories.create({ ...keyOf('kept'), spec: { command: ['true'] }, leaseMs: 1 });
+  await directories.retire(keyOf('kept'), { output: false, work: true });
+  assert.equal((await build([...unchangedParts, [4000, 'd=second']])).extracted, 4);
+  assert.equal(fs.readFileSync(join(trees, name, 'files/d'), 'utf8'), 'first');
+
+  // The first archive with a path provides it.
+  const overlapping = await build([[500, 'a/ a/1=earlier'], ...unchangedParts]);
+  assert.match(overlapping.listing, /a\/1:earlier/);
+  assert.match((await build([...unchangedParts, [4000, 'd=third']])).listing, /a\/1:one/);
 });
 
 test('a tree is not completed if a part of it was deleted while it was being built', async (t) => {

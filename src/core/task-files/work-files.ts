@@ -48,6 +48,7 @@ import {
 import { checked, receiveDescriptors, streamOf } from './read-descriptors.ts';
 import { withoutInputs } from './retained-selection.ts';
 import { Snapshots } from './snapshots.ts';
+import { TreeUsers } from './tree-users.ts';
 import { descriptorsPerCallMax, workOutputs } from './work-protocol.ts';
 
 export interface WorkFilesDeps {
@@ -62,6 +63,19 @@ const downloadsMax = 4;
 const evictionIntervalMs = 3_600_000;
 /** How often to wait for a busy process to make room for a descriptor. */
 const sendTriesMax = 100;
+/** A tree of fewer archives is extracted in a few milliseconds. */
+const patchedPartsMin = 4;
+
+/** An archive and the modification times of its entries. */
+interface Part {
+  readonly blob: Blob;
+  readonly times: readonly number[] | undefined;
+  /** Set if a later tree may keep the entries; see confined/tree-parts.ts. */
+  readonly part?: string;
+}
+
+/** The tree must be extracted from all of its archives instead. */
+class PatchFailure extends Error {}
 
 const digestOf = (value: unknown) =>
   createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, 40);
@@ -76,6 +90,7 @@ export class ProcessWorkFiles implements WorkFiles {
   readonly #builds = new KeyedSlots(1);
   /** The trees that attempts use or are about to use. */
   readonly #pins = new Set<{ readonly name: string }>();
+  readonly #syncUsers: TreeUsers;
   #bootId: Promise<string> | undefined;
   #evictionDueMs: number;
 
@@ -86,6 +101,7 @@ export class ProcessWorkFiles implements WorkFiles {
       );
     this.#directories = directories;
     this.#clock = clock;
+    this.#syncUsers = new TreeUsers(directories);
     this.#processes = new FileProcesses(clock, startProcess ?? startConfined);
     this.#snapshots = new Snapshots(clock, directories);
     this.#evictionDueMs = clock.now() + evictionIntervalMs;
@@ -101,14 +117,48 @@ export class ProcessWorkFiles implements WorkFiles {
   }
 
   syncTree(user: TreeUser, archives: readonly Blob[], packedTimes?: Blob): Promise<string> {
-    return this.#tree(user, 'sync', syncContentOf(archives, packedTimes), async (draft) => {
+    const content = syncContentOf(archives, packedTimes);
+    const readParts = async (): Promise<readonly Part[]> => {
       const times = packedTimes ? await readTimes(packedTimes) : [];
-      await this.#extract(
-        user,
-        draft,
-        archives.map((blob, at) => ({ blob, times: times[at] })),
-      );
+      const parts = archives.map((blob, at) => ({ blob, times: times[at] }));
+      const named = parts.map((it) => ({ ...it, part: digestOf([it.blob.sha256, it.times]) }));
+      const isDistinct = new Set(named.map(({ part }) => part)).size === parts.length;
+      return packedTimes && isDistinct && parts.length >= patchedPartsMin ? named : parts;
+    };
+    const build = async (mayPatch: boolean) =>
+      await this.#tree(user, 'sync', content, async (draft) => {
+        const parts = await readParts();
+        if (mayPatch && parts[0]?.part) await this.#patch(user, draft, parts);
+        else await this.#extract(user, draft, parts);
+      });
+    return build(true).catch((error: unknown) => {
+      if (error instanceof PatchFailure) return build(false);
+      throw error;
     });
+  }
+
+  /** Fills a draft from a similar tree that no attempt needs, and extracts only the other parts. */
+  async #patch(user: TreeUser, draft: string, parts: readonly Part[]): Promise<void> {
+    const { assignment } = user;
+    const failed = (cause?: unknown) => {
+      throw new PatchFailure('the tree could not be changed in place', { cause });
+    };
+    const kept = await this.#use(assignment, async ({ channel }) => {
+      const unneeded = await this.#syncUsers.unneeded(assignment.account);
+      // Nothing waits between reading the pins and the call, so a later user finds the tree missing.
+      const unused = unneeded.filter((name) => !this.#pins.values().some((it) => it.name === name));
+      const names = parts.flatMap(({ part }) => part ?? []);
+      const input = { draft, parts: names, unused, nowMs: this.#clock.wallNow() };
+      return checked(workOutputs.parts, await channel.call('takeSimilarTree', input));
+    }).catch(failed);
+    const missing = parts.filter(({ part = '' }) => !kept.parts.includes(part));
+    const entriesMax = Math.max(0, taskLimits.syncEntriesMax - kept.entries);
+    if (kept.parts.length === 0) return void (await this.#extract(user, draft, parts));
+    await this.#extract(user, draft, missing, { entriesMax }).catch(failed);
+    const isExact = await this.#use(assignment, ({ channel }) =>
+      channel.call('hasIndependentParts', { draft }),
+    );
+    if (isExact !== true) failed();
   }
 
   directoriesTree(...[user, directories, blobOf]: Parameters<WorkFiles['directoriesTree']>) {
@@ -140,7 +190,7 @@ export class ProcessWorkFiles implements WorkFiles {
   async #extract(
     { assignment }: TreeUser,
     draft: string,
-    archives: readonly { readonly blob: Blob; readonly times: readonly number[] | undefined }[],
+    archives: readonly Part[],
     options: { entriesMax: number; placement?: { source: string; path: string } } = {
       entriesMax: taskLimits.syncEntriesMax,
     },
@@ -151,6 +201,7 @@ export class ProcessWorkFiles implements WorkFiles {
     for (const [at, download] of downloads.paths.entries()) {
       const path = await download;
       const times = archives[at]?.times?.slice(0, entriesMax) ?? [];
+      const part = archives[at]?.part;
       const entries = await this.#use(assignment, async (process) => {
         const input = {
           ...options,
@@ -158,6 +209,7 @@ export class ProcessWorkFiles implements WorkFiles {
           entriesMax,
           nowMs,
           times,
+          ...(part && { part }),
           descriptor: await send(process, path),
         };
         return checked(workOutputs.count, await process.channel.call('extract', input));
@@ -193,7 +245,9 @@ export class ProcessWorkFiles implements WorkFiles {
     const found = await this.#use(user.assignment, ({ channel }) =>
       channel.call('useTree', { name, nowMs: this.#clock.wallNow() }),
     );
-    if (checked(workOutputs.trees, found).length === 0) await this.#build(user, name, fill);
+    const isNew = checked(workOutputs.trees, found).length === 0;
+    if (isNew) await this.#build(user, name, fill);
+    if (kind === 'sync') this.#syncUsers.add(name, user.assignment, isNew);
     return name;
   }
 

@@ -46,6 +46,7 @@ export const workOutputs = {
   texts: Texts,
   count: Count,
   trees: Type.Array(Name, { maxItems: 1 }),
+  parts: Type.Object({ parts: Type.Array(Name), entries: Count }),
   savedTrees: Type.Array(Type.Object({ name: Name, record: Text }), { maxItems: 1 }),
   descriptors: Type.Array(Count, { maxItems: descriptorsPerCallMax }),
   snapshot: Type.Object({
@@ -84,9 +85,15 @@ export const workProtocol = {
       entriesMax: Count,
       nowMs,
       times: Type.Array(modifiedAt),
-      ...optional({ placement: Type.Object({ source: Text, path: Text }) }),
+      ...optional({ placement: Type.Object({ source: Text, path: Text }), part: Name }),
     }),
   ).returns<unknown>(),
+  /** Fills a new draft from one of the `unused` trees; see tree-parts.ts. Returns `workOutputs.parts`. */
+  takeSimilarTree: operation(
+    Type.Object({ draft: Name, parts: Type.Array(Name), unused: Type.Array(Name), nowMs }),
+  ).returns<unknown>(),
+  /** Returns a boolean. */
+  hasIndependentParts: operation(Type.Object({ draft: Name })).returns<unknown>(),
   placeInDraft: operation(Type.Object({ draft: Name, file: NewFile })).returns<void>(),
   commitDraft: operation(Type.Object({ draft: Name, name: Name })).returns<void>(),
   /** Returns `workOutputs.texts`. */

@@ -56,7 +56,9 @@ export async function extractArchive(
     modifiedAt,
     times = [],
     placement,
+    onEntry,
   }: {
+    readonly onEntry?: (type: string, path: string) => void;
     readonly times?: readonly number[];
     readonly placement?: Placement | undefined;
     readonly entriesMax: number;
@@ -72,6 +74,7 @@ export async function extractArchive(
         const { entry, index, path } = part;
         const timeMs = times[index];
         const fd = path ? tree.create(path, entry, timeMs) : undefined;
+        if (path) onEntry?.(entry.type, path);
         entries = Math.max(entries, index + 1);
         if (fd !== undefined) file = { fd, entry, timeMs, offsetBytes: 0, writtenBytes: 0 };
         if (entries + tree.implicitDirectories > entriesMax) throw tooManyEntries();

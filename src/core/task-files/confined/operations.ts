@@ -15,6 +15,7 @@ import { extractArchive } from './extract-archive.ts';
 import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
 import { placeEntries, placeLayout } from './place-layout.ts';
 import { findSavedTree, saveWork } from './saved-trees.ts';
+import { hasIndependentParts, type PartEntry, savePart, takeSimilarTree } from './tree-parts.ts';
 import {
   copyTree,
   isAsInTree,
@@ -53,15 +54,21 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
 
     useTree: ({ name, nowMs }) => (cache.use(name, nowMs) ? [name] : []),
     createDraft: ({ draft }) => cache.createDraft(draft),
-    async extract({ draft, descriptor, entriesMax, nowMs, times, placement }) {
+    async extract({ draft, descriptor, entriesMax, nowMs, times, placement, part }) {
       using archive = descriptors.take(descriptor);
       const options = { entriesMax, times, placement, modifiedAt: syncTimeOf(nowMs) };
-      return await extractArchive(
+      const entries: PartEntry[] = [];
+      const count = await extractArchive(
         cache.filesOf(draft),
         (start, end) => chunksOf(archive.fd, start, end),
-        options,
+        { ...options, ...(part && { onEntry: (...entry) => entries.push(entry) }) },
       );
+      if (part) savePart(cache, draft, part, entries);
+      return count;
     },
+    takeSimilarTree: ({ draft, parts, ...options }) =>
+      takeSimilarTree(cache, draft, new Set(parts), options),
+    hasIndependentParts: ({ draft }) => hasIndependentParts(cache, draft),
     async placeInDraft({ draft, file: { path, mode, descriptor, modifiedAt } }) {
       using blob = descriptors.take(descriptor);
       await placeCopy(cache.filesOf(draft), path, blob.fd, mode, modifiedAt);
