@@ -8,7 +8,7 @@
  */
 
 /** The value of a row's field. A missing value matches only `!=`. A list matches if one entry does. */
-export type FieldValue = string | readonly string[] | number | null | undefined;
+export type FieldValue = string | readonly (string | number)[] | number | null | undefined;
 export type Fields<Row> = Readonly<Record<string, (row: Row) => FieldValue>>;
 
 export interface Term {

@@ -121,7 +121,7 @@ export const nodeListColumns = {
 /** The fields that match what a list shows: the headings Node and GPU, and the notes next to a state. */
 const shownFields: Fields<NodeRow> = {
   node: ({ node }) => node.name,
-  gpu: ({ gpu }) => gpu && [String(gpu.id), gpu.model],
+  gpu: ({ gpu }) => gpu && [gpu.id, gpu.model],
   state: ({ node }) => [
     node.state,
     ...(node.cause === asleepCause ? ['asleep'] : []),

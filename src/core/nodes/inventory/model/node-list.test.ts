@@ -80,6 +80,7 @@ test('rows of a node stay together, and nodes are ordered by their first row', (
 test('a filter matches the headings and states that are shown, and a column sorts by its value', () => {
   assert.deepEqual(found('node:na'), ['nas']);
   assert.deepEqual(found('gpu:4090'), ['rig0']);
+  assert.deepEqual(found('gpu>=0', { sort: 'vram' }), ['rig1', 'rig0']);
   assert.deepEqual(found('state:outbound-only'), ['nas']);
   assert.deepEqual(found('memory>16g', { list: 'allocation', sort: 'memory' }), [
     'rig0',
