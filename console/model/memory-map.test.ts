@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeMemoryView } from '../../src/client/client.ts';
-import { allocationsOf, ownersOf } from './memory-map.ts';
+import { allocatedBytes, allocationsOf, ownersOf } from './memory-map.ts';
 
 type Region = NodeMemoryView['regions'][number];
 
@@ -17,6 +17,11 @@ function region(owner: string | null, label: string, bytes: number, seconds = 0)
   };
   return { ...defaults, owner, label, size_bytes: bytes, lease, seconds, is_persistent };
 }
+
+test('the allocated amount follows the first region and the last one at once', () => {
+  assert.equal(allocatedBytes({ regions: [region('anna', 'a', 8)], used_bytes: 0 }), 8);
+  assert.equal(allocatedBytes({ regions: [], used_bytes: 64 }), 0);
+});
 
 test('merges regions with the same owner and label and reports the earliest expiry', () => {
   const regions = [region('anna', 'a', 1), region(null, 'a', 5), region('anna', 'a', 9, 60)];

@@ -32,9 +32,10 @@ export function allocationsOf({ regions }: Pick<NodeMemoryView, 'regions'>): rea
   return rest.length === 0 ? shown : merged([...shown, ...rest]);
 }
 
-/** A server without regions still counts the records that it keeps for reuse. */
+/** A node's own figure lags behind its list of regions, and includes the records that it keeps for reuse. */
 export function allocatedBytes(memory: Pick<NodeMemoryView, 'regions' | 'used_bytes'>): number {
-  return memory.regions.length === 0 ? 0 : memory.used_bytes;
+  const listed = memory.regions.reduce((sum, region) => sum + region.size_bytes, 0);
+  return memory.regions.length === 0 ? 0 : Math.max(listed, memory.used_bytes);
 }
 
 /** Returns each owner's usage across all nodes, largest first. */

@@ -4,8 +4,7 @@ import { signal } from '@preact/signals';
 import { readSse } from '../../src/client/sse.ts';
 import { translateCommand } from '../../src/interfaces/compat/retire-cluster/model/command.ts';
 import { splitWords } from '../../src/lib/command-text.ts';
-import { ApiError, isSignedOut, toApiError } from '../api/api.ts';
-import { commandOutput } from '../api/commands.ts';
+import { ApiError, call, isSignedOut, toApiError } from '../api/api.ts';
 import { savedHistory, saveHistory } from '../api/session.ts';
 import { fetchWithProof, withProof } from '../api/session-proof.ts';
 import { afterSubmit, insertText, type Line, newLine, pressKey } from '../model/line-editor.ts';
@@ -348,7 +347,8 @@ async function runCommand(
 
 /** Returns the completions for the last word. */
 async function completions(words: readonly string[]): Promise<readonly string[]> {
-  const stdout = await commandOutput(['__complete', '--', ...words]);
+  const body = { argv: ['__complete', '--', ...words] };
+  const { stdout } = await call<{ readonly stdout: string }>('POST', '/commands', { body });
   return stdout
     .split('\n')
     .map((line) => line.split('\t', 1)[0] ?? '')

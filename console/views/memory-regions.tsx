@@ -1,66 +1,79 @@
-/**
- * Allocates and frees regions of remote memory. A browser cannot use the memory protocol, so the controller
- * runs `muster mem` as the user.
- */
+/** The dialog that allocates a region of remote memory, and the list that frees regions. */
 import { useSignal } from '@preact/signals';
 import type { NodeMemoryView } from '../../src/client/client.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { parseSize } from '../../src/lib/size.ts';
-import { unwrapForm } from '../api/api.ts';
-import { commandOutput } from '../api/commands.ts';
+import { request, unwrapForm } from '../api/api.ts';
 import { maySubmit } from '../api/identity.ts';
-import { Confirm, ConfirmButton } from '../components/dialog.tsx';
+import { Confirm, ConfirmButton, Dialog } from '../components/dialog.tsx';
 import { bindField, Checkbox, TextField } from '../components/form.tsx';
+import { Message } from '../components/message.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { sanitise, size } from '../model/format.ts';
 import { parseField } from '../model/task-form.ts';
 
 const switches = [
-  ['--persist', 'Survive a reboot of the node'],
-  ['--replicas=2', 'Survive the loss of one node'],
-  ['--gpu', 'Use the memory of an NVIDIA GPU'],
+  ['persist', 'Survive a reboot of the node'],
+  ['replicas', 'Survive the loss of one node'],
+  ['gpu', 'Use the memory of an NVIDIA GPU'],
 ] as const;
 
 export function Allocate({ onClose }: { readonly onClose: () => void }) {
-  const form = useSignal({ size: '', label: '', node: '', lease: '' });
-  const chosen = useSignal<readonly string[]>([]);
+  const form = useSignal({ size_bytes: '', label: '', node: '', lease_ms: '' });
+  const chosen = useSignal({ persist: false, replicas: false, gpu: false });
+  const warning = useSignal<string | undefined>(undefined);
   const allocate = async () => {
-    const { label, node } = form.value;
-    const amount = form.value.size.replaceAll(' ', '');
-    const lease = form.value.lease.replaceAll(' ', '');
-    unwrapForm(parseField('size', () => parseSize(amount)));
-    if (lease !== '') unwrapForm(parseField('lease', () => parseDuration(lease)));
-    const options = Object.entries({ label, on: node, lease }).flatMap(([name, text]) =>
-      text.trim() === '' ? [] : `--${name}=${text.trim()}`,
-    );
-    await commandOutput(['mem', 'alloc', amount, ...options, ...chosen.value]);
+    const parsed = (name: keyof typeof form.value, parse: (text: string) => number) =>
+      unwrapForm(parseField(name, () => parse(form.value[name].replaceAll(' ', '')))).value;
+    const node = form.value.node.trim();
+    const region = await request('POST /memory/regions', {
+      ...chosen.value,
+      replicas: chosen.value.replicas ? 2 : 1,
+      size_bytes: parsed('size_bytes', parseSize),
+      label: form.value.label.trim(),
+      ...(node !== '' && { node }),
+      ...(form.value.lease_ms.trim() !== '' && { lease_ms: parsed('lease_ms', parseDuration) }),
+    });
+    warning.value = region.warning;
   };
   const field = (name: keyof typeof form.value, label: string, placeholder: string) => (
     <TextField
       label={label}
       name={name}
       value={bindField(form, name)}
-      required={name === 'size'}
+      required={name === 'size_bytes'}
       placeholder={placeholder}
     />
   );
+  if (warning.value !== undefined) {
+    return (
+      <Dialog title="Region allocated" done="Done" onClose={onClose}>
+        <p>
+          Warning: <Message text={warning.value} />
+        </p>
+      </Dialog>
+    );
+  }
   return (
-    <Confirm title="Allocate a region" action="Allocate" onClose={onClose} onConfirm={allocate}>
+    <Confirm
+      title="Allocate a region"
+      action="Allocate"
+      onClose={() => (warning.value === undefined ? onClose() : undefined)}
+      onConfirm={allocate}
+    >
       <div class="grid">
-        {field('size', 'Size', 'e.g. 64m')}
+        {field('size_bytes', 'Size', 'e.g. 64m')}
         {field('label', 'Label', 'optional')}
         {field('node', 'Node', 'any')}
-        {field('lease', 'Free it after', 'never')}
+        {field('lease_ms', 'Free it after', 'never')}
       </div>
-      {switches.map(([option, label]) => (
+      {switches.map(([name, label]) => (
         <Checkbox
-          key={option}
+          key={name}
           label={label}
-          isOn={chosen.value.includes(option)}
-          onChange={(isOn) => {
-            const others = chosen.value.filter((other) => other !== option);
-            chosen.value = isOn ? [...others, option] : others;
-          }}
+          name={name}
+          isOn={chosen.value[name]}
+          onChange={(isOn) => (chosen.value = { ...chosen.value, [name]: isOn })}
         />
       ))}
     </Confirm>
@@ -102,7 +115,7 @@ export function Regions({
               title={`Free ${sanitise(label) || handle}?`}
               action="Free"
               onClosed={onChanged}
-              onConfirm={() => commandOutput(['mem', 'free', handle])}
+              onConfirm={() => request('POST /memory/regions/free', { handle })}
             >
               <p>The contents of the region are wiped. This cannot be undone.</p>
             </ConfirmButton>

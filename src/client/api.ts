@@ -6,7 +6,7 @@
 import { applicationBackups } from '../apps/backups/api.ts';
 import { projects } from '../apps/compose/api.ts';
 import { certificates } from '../apps/gateway/api.ts';
-import { memory } from '../apps/memory/api.ts';
+import { memory, regions } from '../apps/memory/api.ts';
 import { secrets } from '../apps/secrets/api.ts';
 import { services } from '../apps/services/api.ts';
 import { grants } from '../apps/services/grants/api.ts';
@@ -89,6 +89,7 @@ export const apiResources = {
   usage,
   failurePlans,
   recoveryKey,
+  regions,
   requests,
   schedules,
   secrets,

@@ -125,6 +125,8 @@ export async function openControllerDeps(
     programs,
     ownProcess,
     commandLine: commandProcesses(clock),
+    regionClient: async (find) =>
+      new (await import('../client/remote-memory.ts')).RemoteMemory(find),
     node: () => ({ ...membership().node, version }),
     passwords: new ScryptPasswords(),
     secretBox,

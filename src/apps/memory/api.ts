@@ -12,6 +12,27 @@ import {
 import { memoryAccessFields } from './model/link-messages.ts';
 
 const handle = Type.String({ pattern: '^[0-9a-fA-F]{16}$', description: '16 hexadecimal digits' });
+const regionBytes = { minimum: 1, maximum: Number.MAX_SAFE_INTEGER };
+const selector = Type.String({
+  maxLength: memoryLimits.memorySelectorLengthMax,
+  description: 'node name or selector, such as `cpus>=4 rack:2`',
+});
+const replicas = Type.Integer({
+  minimum: 1,
+  maximum: 2,
+  description: 'number of replicas that the new region will have',
+});
+const gpu = Type.Boolean({
+  description: 'allocate in the memory of an NVIDIA GPU that passed its self-test',
+});
+const warning = Type.Optional(
+  Type.String({
+    description: 'set if a new replicated region needs a copy on the only controller',
+  }),
+);
+
+/** The handle lets its owner access the region, so the audit log records only a prefix. */
+const auditedHandle = (region: string) => `${region.slice(0, 8)}…`;
 
 export const NodeMemory = namedObject('NodeMemory', {
   node: Type.String({ description: 'name' }),
@@ -61,11 +82,7 @@ export type MemoryNodeView = Wire<typeof MemoryNode>;
 
 export const MemoryAccess = namedObject('MemoryAccess', {
   ...memoryAccessFields,
-  warning: Type.Optional(
-    Type.String({
-      description: 'set if a new replicated region needs a copy on the only controller',
-    }),
-  ),
+  warning,
 });
 export type MemoryAccessView = Wire<typeof MemoryAccess>;
 
@@ -105,28 +122,15 @@ export const memory = defineEndpoints('memory', {
     role: 'submitter',
     input: {
       ...optional({
-        handle: handle,
-        size_bytes: Type.Integer({
-          minimum: 1,
-          maximum: Number.MAX_SAFE_INTEGER,
-          description: 'free memory required',
-        }),
-        node: Type.String({
-          maxLength: memoryLimits.memorySelectorLengthMax,
-          description: 'node name or selector, such as `cpus>=4 rack:2`',
-        }),
-        replicas: Type.Integer({
-          minimum: 1,
-          maximum: 2,
-          description: 'number of replicas that the new region will have',
-        }),
+        handle,
+        size_bytes: Type.Integer({ ...regionBytes, description: 'free memory required' }),
+        node: selector,
+        replicas,
         allow_untrusted: Type.Boolean({
           description:
             'also consider untrusted nodes, which can read and change the region but not replicate it',
         }),
-        gpu: Type.Boolean({
-          description: 'allocate in the memory of an NVIDIA GPU that passed its self-test',
-        }),
+        gpu,
         gpu_id: Type.Integer({
           minimum: 0,
           description: 'with `gpu`: use only the GPU that has this id on its node',
@@ -136,8 +140,41 @@ export const memory = defineEndpoints('memory', {
     output: refTo(MemoryAccess),
     audit: ({ handle: region = '', node = '' }) => ({
       action: 'memory.open',
-      // The handle lets its owner access the region, so the audit log records only a prefix.
-      subject: region === '' ? node : `${region.slice(0, 8)}…`,
+      subject: region === '' ? node : auditedHandle(region),
     }),
+  }),
+});
+
+export const regions = defineEndpoints('memory', {
+  allocate: endpoint({
+    route: 'POST /memory/regions',
+    summary: 'Allocate a region',
+    description: 'Reading and writing it need the memory protocol.',
+    role: 'submitter',
+    creates: true,
+    input: {
+      size_bytes: Type.Integer(regionBytes),
+      ...optional({
+        lease_ms: Type.Integer({
+          minimum: 1,
+          description: 'free it after this time; default: never',
+        }),
+        label: Type.String({ maxLength: 64 }),
+        node: selector,
+        persist: Type.Boolean({ description: 'keep a copy on disk, which survives a reboot' }),
+        replicas,
+        gpu,
+      }),
+    },
+    output: Type.Object({ handle, node: Type.String({ description: 'name' }), warning }),
+    audit: ({ label = '' }) => ({ action: 'memory.allocate', subject: label }),
+  }),
+  free: endpoint({
+    route: 'POST /memory/regions/free',
+    summary: 'Free a region and wipe its contents',
+    role: 'submitter',
+    input: { handle },
+    output: Type.Object({ handle }),
+    audit: (input) => ({ action: 'memory.free', subject: auditedHandle(input.handle) }),
   }),
 });

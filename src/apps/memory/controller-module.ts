@@ -13,8 +13,9 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import type { Links } from '../../platform/link/controller/links.ts';
 import { dependantsOf } from '../../platform/removals/controller.ts';
 import { Collection, commitWith } from '../../platform/store/controller/collection.ts';
-import { memory as memoryEndpoints } from './api.ts';
+import { memory as memoryEndpoints, regions } from './api.ts';
 import { Memory } from './controller/memory.ts';
+import { type RegionClientAdapters, regionOperations } from './controller/regions.ts';
 import { ReplicaRecords } from './controller/replica-records.ts';
 import { memoryReports } from './controller/usage.ts';
 
@@ -30,7 +31,7 @@ interface MemoryModuleDeps {
 }
 
 export function memoryModule(
-  { store, clock, log }: ControllerContext,
+  { store, clock, log, regionClient }: ControllerContext & RegionClientAdapters,
   { access, ca, controllers, enrolment, identities, nodeDirectory, links, tasks }: MemoryModuleDeps,
 ) {
   const replicas = new ReplicaRecords(store);
@@ -73,7 +74,11 @@ export function memoryModule(
       await replicas.start();
       await persistent.load(store);
     },
-    addEndpoints: (endpoints) => endpoints.add(memoryEndpoints, memory.operations()),
+    addEndpoints(endpoints) {
+      const operations = memory.operations();
+      endpoints.add(memoryEndpoints, operations);
+      endpoints.add(regions, regionOperations({ regionClient }, operations.open));
+    },
     linkHandlers: {
       persistent_regions: ({ count }, nodeId) => storeCount(nodeId, count),
       auth_request: async (request, nodeId) => memory.callerOf(request, nodeId),

@@ -73,6 +73,8 @@ export async function testControllerDeps(
     blobs,
     ownProcess,
     commandLine: commandProcesses(createSystemClock()),
+    regionClient: async (find) =>
+      new (await import('../../client/remote-memory.ts')).RemoteMemory(find),
     random: createSystemRandom(),
     boot: 'abcdef',
     node: () => ({ ...membership.node, version: '1.2.3' }),

@@ -217,6 +217,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/memory/search', 'viewer'],
   ['GET', '/api/v1/memory/nodes', 'viewer'],
   ['POST', '/api/v1/memory/access', 'submitter'],
+  ['POST', '/api/v1/memory/regions', 'submitter', { size_bytes: 1 }],
+  ['POST', '/api/v1/memory/regions/free', 'submitter', { handle: '0'.repeat(16) }],
   ['GET', '/api/v1/volumes', 'viewer'],
   ['DELETE', '/api/v1/volumes/none', 'submitter'],
   ['POST', '/api/v1/applications/none/move', 'submitter', { node: 'nothing' }],
