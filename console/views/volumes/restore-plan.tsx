@@ -2,8 +2,8 @@
 
 import { useSignal } from '@preact/signals';
 import {
+  changeLinesOf,
   effectsOf,
-  imageLinesOf,
   overwrittenBy,
 } from '../../../src/apps/backups/model/restore-text.ts';
 import type { OutputOf } from '../../../src/client/client.ts';
@@ -63,7 +63,7 @@ export function ConfirmPlan({
           ))}
         </ul>
         <p>{effectsOf(plan)}</p>
-        {imageLinesOf(plan).map((line) => (
+        {changeLinesOf(plan).map((line) => (
           <p key={line}>{sanitise(line)}</p>
         ))}
         {plan.disks

@@ -108,6 +108,14 @@ const RestorePlan = namedObject('RestorePlan', {
     }),
     { description: 'the images that change, with their digests if they are known' },
   ),
+  settings: Type.Array(
+    Type.Object({
+      service: Type.String(),
+      variables: Type.Array(Type.String()),
+      secrets: Type.Array(Type.String()),
+    }),
+    { description: 'the names of the variables and secrets that change in existing services' },
+  ),
   paths: Type.Array(
     Type.Object({
       path: Type.String({ description: 'a volume or host path, or a path in one' }),

@@ -392,6 +392,25 @@ test('a backup saves the version that runs, and the plan of its restore lists th
   }
 });
 
+test('the plan of a restore names the variables and secrets that it reverts, but no value', async () => {
+  const deployWith = (environment: object, content: string) => {
+    const db = { image: 'db:1', environment, secrets: ['pw'], healthcheck: { disable: true } };
+    const compose = { services: { db }, secrets: { pw: { file: 'pw.txt' } } };
+    const files = { 'compose.yaml': JSON.stringify(compose), 'pw.txt': content };
+    return outcomeOf(post('projects', { name: 'vars', files }));
+  };
+  await deployWith({ TITLE: 'hunter1', TZ: 'UTC' }, 'hunter2');
+  await muster('backup vars --to /vars');
+  await deployWith({ TITLE: 'hunter3', TZ: 'UTC', DEBUG: '1' }, 'hunter4');
+  const plan = await muster('restore vars --yes');
+  assert.match(
+    plan,
+    /In vars-db, the restore reverts the variables DEBUG, TITLE, and the secret vars_pw/,
+  );
+  assert.doesNotMatch(plan, /hunter/);
+  assert.doesNotMatch(await muster('restore vars --yes'), /reverts/);
+});
+
 test('a restore does not bring back a service that was removed before the backup', async () => {
   const db = { image: 'db:1', healthcheck: { disable: true } };
   const services = { db: { ...db, depends_on: ['old'] }, old: db };

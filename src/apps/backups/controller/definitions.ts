@@ -24,6 +24,8 @@ export interface PlannedDefinition {
   /** As they will run on the node. */
   readonly specs: readonly TaskSpec[];
   readonly project?: ComposeProject;
+  /** The existing services whose variables or secrets change. */
+  readonly settings: RestorePlanView['settings'];
   /** Whether a path that no service mounts for writing may be restored. */
   mayWrite(source: string): boolean;
   /** See `ServiceImages.require`. */

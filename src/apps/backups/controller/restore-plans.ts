@@ -321,6 +321,7 @@ export class RestorePlans {
       restarts: definition !== null || this.authorise(plan, parts).services.length > 0,
       deploys: definition !== null,
       images: plan.images,
+      settings: definition?.settings ?? [],
       paths: [...paths, ...left.map((it) => ({ ...it, action: 'keep' as const }))],
       disks,
       notes: [...notes, ...parts.flatMap(snapshotNoteOf), ...this.#inPlaceNotesOf(plan)],

@@ -62,6 +62,11 @@ interface Plan {
     readonly from: string | null;
     readonly to: string | null;
   }[];
+  readonly settings: readonly {
+    readonly service: string;
+    readonly variables: readonly string[];
+    readonly secrets: readonly string[];
+  }[];
   readonly paths: readonly {
     readonly path: string;
     readonly action: string;
@@ -89,12 +94,24 @@ export function effectsOf({ restarts, deploys, paths }: Plan): string {
 const shortImage = (image: string | null) =>
   image?.replace(/(@sha256:.{12}).*/, '$1') ?? 'no image';
 
-export const imageLinesOf = ({ images }: Plan): string[] =>
+const imageLinesOf = ({ images }: Plan): string[] =>
   images.map(({ service, from, to }) =>
     from === null
       ? `${service} gets ${shortImage(to)}.`
       : `${service} changes from ${shortImage(from)} to ${shortImage(to)}.`,
   );
+
+const namesText = (noun: string, names: readonly string[]) =>
+  names.length === 0 ? [] : `the ${noun}${names.length > 1 ? 's' : ''} ${names.join(', ')}`;
+
+/** What changes in each service. */
+export const changeLinesOf = (plan: Plan): string[] => [
+  ...imageLinesOf(plan),
+  ...plan.settings.map(({ service, variables, secrets }) => {
+    const parts = [namesText('variable', variables), namesText('secret', secrets)].flat();
+    return `In ${service}, the restore reverts ${parts.join(', and ')}.`;
+  }),
+];
 
 export function planLines(plan: Plan, formatTime: FormatTime): readonly string[] {
   const { snapshot, created_at: at, node, paths, disks, notes } = plan;
@@ -111,7 +128,7 @@ export function planLines(plan: Plan, formatTime: FormatTime): readonly string[]
           `Needs ${formatSize(it.needed_bytes)} for ${it.paths.join(', ')}; ${formatSize(it.free_bytes)} are available.`,
       ),
     effectsOf(plan),
-    ...imageLinesOf(plan),
+    ...changeLinesOf(plan),
     ...notes.map((note) => `Note: ${note}.`),
     ...(lost
       ? [

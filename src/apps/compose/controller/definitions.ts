@@ -26,7 +26,7 @@ import type {
 import { damagedBackup, type Manifest } from '../../backups/model/backup-format.ts';
 import { ServiceDefinition } from '../../services/api.ts';
 import { definitionOf } from '../../services/controller/operations.ts';
-import { changesImage } from '../../services/model/changes.ts';
+import { changedSettings, changesImage } from '../../services/model/changes.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts';
 import type { ApplicationRef } from '../../volumes/model/application.ts';
@@ -336,6 +336,7 @@ async function planService(
   };
   return {
     specs: [locatedSpec(prepared().service)],
+    settings: changedSettings(services.find(name), prepared().service.spec),
     requireImages: () => operations.images.require([{ service: prepared().service, nodeId }]),
     mayWrite: (source) => hostAccess !== undefined && terms.allow.includes(`write:${source}`),
     async apply(commit) {

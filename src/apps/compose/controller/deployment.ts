@@ -25,7 +25,7 @@ import type { DefinitionNeeds, PlannedDefinition } from '../../backups/controlle
 import { gatewayLimits } from '../../gateway/limits.ts';
 import type { ProjectBatch } from '../../services/controller/validation.ts';
 import { serviceLimits } from '../../services/limits.ts';
-import { changesImage } from '../../services/model/changes.ts';
+import { changedSettings, changesImage } from '../../services/model/changes.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { checkProjectAddress } from '../../services/model/project-routes.ts';
 import { type ServiceRecord, withNewVersion } from '../../services/model/service.ts';
@@ -188,9 +188,14 @@ export class Deployment {
         `${elsewhere.draft.name} would use the paths of ${elsewhere.node.name}`,
         { suggestion: `repeat the command with: --on ${elsewhere.node.name}` },
       );
+    const specs = placement.services.map(locatedSpec);
     return {
       project,
-      specs: placement.services.map(locatedSpec),
+      specs,
+      settings: specs.flatMap((spec) => {
+        const known = this.#input.deps.services.find(spec.name);
+        return changedSettings(known, spec, changedSecrets(this.#input, known));
+      }),
       mayWrite: (path) =>
         approved.some(({ source }) => source === path) ||
         request.allow?.includes(`write:${path}`) === true,

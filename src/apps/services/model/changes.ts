@@ -52,6 +52,25 @@ export function changesImage(stored: WithImage | undefined, next: WithImage): bo
   return stored ? identityOf(stored) !== identityOf(next) : next.spec.image !== undefined;
 }
 
+/**
+ * Names the variables and secrets that change, without their values. Empty for a new service.
+ * @param replaced The secrets that get another value.
+ */
+export function changedSettings(
+  stored: ServiceRecord | undefined,
+  next: TaskSpec,
+  replaced: readonly string[] = [],
+) {
+  if (stored === undefined) return [];
+  const changedIn = (field: 'env' | 'secrets') =>
+    diffFields(stored.spec[field], next[field]).map((it) => it.field);
+  const variables = changedIn('env');
+  const secrets = [...new Set([...changedIn('secrets'), ...replaced])];
+  return variables.length + secrets.length > 0
+    ? [{ service: stored.name, variables, secrets }]
+    : [];
+}
+
 export const signInLoss = ({ name }: ServiceRecord): string => `the sign-in of ${name}`;
 
 export function serviceLosses(
