@@ -18,6 +18,7 @@ const Share = namedObject('Share', {
   users: nullable(
     Type.Array(Type.String(), { description: 'the only owners whose work may mount it' }),
   ),
+  used_by: Type.Array(Type.String(), { description: 'the services that need the share to start' }),
 });
 export type ShareView = Wire<typeof Share>;
 

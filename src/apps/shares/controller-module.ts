@@ -131,10 +131,18 @@ export function sharesModule({
   const sharesOf = (nodeId: string): Shares =>
     nodeDirectory.list().find(({ id }) => id === nodeId)?.lastShares ?? {};
 
-  /** Describes the services that could not start again without a share. */
-  function servicesMounting(nodeId: string, path: string): readonly string[] {
-    const active = Map.groupBy(tasks().activeTasks(), ({ group }) => group?.id);
-    const shares = sharesOf(nodeId);
+  const activeByGroup = () => Map.groupBy(tasks().activeTasks(), ({ group }) => group?.id);
+
+  const servicesMounting = (nodeId: string, path: string) =>
+    usersOf(nodeId, path).map((name) => `service ${name}, which mounts ${path}`);
+
+  /** Names the services that could not start again without a share. */
+  function usersOf(
+    nodeId: string,
+    path: string,
+    active = activeByGroup(),
+    shares = sharesOf(nodeId),
+  ): string[] {
     // An untrusted node learns only the names of the services that run on it.
     const isCandidate = tasks().node(nodeId)?.isUntrusted === false;
     return services.all.flatMap(({ id, name, spec, isStopped }) => {
@@ -143,7 +151,7 @@ export function sharesModule({
       const isAffected = hostMountsOf(spec).some(
         ({ source, project }) => !project && needsShare(shares, path, source, isOnNode),
       );
-      return isAffected && !isStopped ? `service ${name}, which mounts ${path}` : [];
+      return isAffected && !isStopped ? name : [];
     });
   }
 
@@ -172,17 +180,23 @@ export function sharesModule({
     },
     addEndpoints: (handlers) =>
       handlers.add(endpoints, {
-        list: () =>
-          nodeDirectory
-            .list()
-            .flatMap(({ id, name, lending }) => viewsOf(id, name, lending?.rules ?? {})),
+        list() {
+          const active = activeByGroup();
+          return nodeDirectory.list().flatMap(({ id, name, lending }) => {
+            const shares = lending?.rules ?? {};
+            return viewsOf(id, name, shares).map((it) => ({
+              ...it,
+              used_by: usersOf(id, it.path, active, shares),
+            }));
+          });
+        },
       }),
     linkHandlers: { share_mount_request: authorise, share_attempts_request: findEnded },
   };
   return { ...module, beforeDelete };
 }
 
-function viewsOf(nodeId: string, node: string, shares: Shares): ShareView[] {
+function viewsOf(nodeId: string, node: string, shares: Shares): Omit<ShareView, 'used_by'>[] {
   const named = Object.entries(shares.named_directories ?? {});
   return (shares.directories ?? []).map((path) => {
     const serving = shares.served_directories?.[path];

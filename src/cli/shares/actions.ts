@@ -102,6 +102,7 @@ const shareView: View<ShareView> = {
     { key: 'name', value: (it) => it.name ?? '' },
     { key: 'served', value: (it) => servedText(it.is_served, it.is_remote_writable) },
     { key: 'users', value: (it) => it.users?.join(' ') ?? '' },
+    { key: 'used_by', title: 'used by', value: (it) => it.used_by.join(', '), mayShrink: true },
   ],
 };
 

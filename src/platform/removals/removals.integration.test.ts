@@ -333,6 +333,15 @@ test('a removal that loses and stops nothing needs no consent, and shows nothing
   }
 });
 
+test('the list of shares names the services that a removal would stop', async () => {
+  const used = await newShare();
+  const unused = await newShare();
+  const service = await addService(used.node.name);
+  const shares: readonly { path: string; used_by: string[] }[] = await api('GET shares');
+  const usersOf = ({ path }: typeof used) => shares.find((it) => it.path === path)?.used_by;
+  assert.deepEqual([usersOf(used), usersOf(unused)], [[service.replace('service ', '')], []]);
+});
+
 test('an acceptance does not cover data that was added after the preview', async () => {
   const { id, exists } = await newNode();
   await addVolume(id);
