@@ -25,6 +25,7 @@ import { roleOptions } from './role-options.ts';
 const columns: readonly PlainColumn<InvitationView>[] = [
   { title: 'ID', cell: ({ id }) => <code>{id}</code> },
   { title: 'Kind', cell: ({ kind, roles }) => [kind, ...roles].join(', ') },
+  { title: 'Node', cell: ({ node, name }) => sanitise(node ?? name ?? '–') },
   { title: 'Signs in', cell: ({ user }) => sanitise(user ?? '–') },
   { title: 'Created', cell: (it) => ago(it.created_at, Date.now()) },
   {
@@ -35,6 +36,7 @@ const columns: readonly PlainColumn<InvitationView>[] = [
         : `used from ${sanitise(it.used_from)}`,
   },
 ];
+const userColumns = columns.filter(({ title }) => title !== 'Node');
 
 export function InvitationTable(props: {
   readonly rows: readonly InvitationView[];
@@ -44,7 +46,7 @@ export function InvitationTable(props: {
     <PlainTable
       empty={<Empty title="No invitations" />}
       label="Invitations"
-      columns={columns}
+      columns={props.rows.some(({ kind }) => kind !== 'user') ? columns : userColumns}
       rows={props.rows}
       keyOf={({ id }) => id}
       actions={(row) => <Revoke invitation={row} onClosed={props.onChanged} />}
@@ -53,7 +55,7 @@ export function InvitationTable(props: {
 }
 
 function Revoke({
-  invitation: { id, kind, used_from: usedFrom },
+  invitation: { id, kind, node, used_from: usedFrom },
   onClosed,
 }: {
   readonly invitation: InvitationView;
@@ -90,7 +92,7 @@ function Revoke({
       <p>
         {kind === 'user'
           ? 'This removes the login or the user that the invitation created. If it set a password, the user loses that password and all logins and keys.'
-          : 'This removes the node that joined with the invitation from the cluster.'}
+          : `This removes ${sanitise(node ?? 'the node')}, which joined with the invitation, from the cluster.`}
       </p>
     </RemovalButton>
   );

@@ -88,10 +88,11 @@ const createdView = viewOf<
 const invitationView = viewOf<InvitationView>('id', {
   id: {},
   kind: {},
-  name: { title: 'node' },
+  name: { title: 'node', value: ({ node, name }) => node ?? name },
   user: {},
   creates_user: [],
   node_id: [],
+  node: [],
   roles: { value: ({ roles }) => roles.join(' ') },
   created_at: {},
   expires_at: expires,

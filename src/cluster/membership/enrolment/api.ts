@@ -40,6 +40,7 @@ const invitationFields = {
   expires_at: Time,
   used_from: nullable(Type.String({ description: 'address of the first use' })),
   node_id: nullable(Type.String({ description: 'the node that has joined with the invitation' })),
+  node: nullable(Type.String({ description: 'the present name of that node' })),
 };
 
 /** An open or recently used invitation, without its secret. */

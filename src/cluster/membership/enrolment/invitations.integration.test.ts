@@ -109,6 +109,8 @@ test('an invitation works once, and uninvite revokes the node and the login that
   const device = await signIn(await inviteUser('owner', key));
   for (const use of [join, signIn])
     await assert.rejects(use(invitation), { details: /first used from 127\./ });
+  const listed: readonly JoinCodeView[] = (await call(200, 'GET join/codes', owner)).json.data;
+  assert.equal(listed.find(({ id }) => id === invitation.id)?.node, node.name);
   await call(409, `DELETE join/codes/${invitation.id}`, owner);
   await call(200, 'GET session', key);
   await call(200, `DELETE join/codes/${invitation.id}?undo=true`, owner);

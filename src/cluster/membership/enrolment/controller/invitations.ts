@@ -114,7 +114,7 @@ export class Invitations {
       checkGatewayIsWorker(options.roles);
       return await this.#create(options, call);
     },
-    list: async () => (await this.#ofNodes()).map(invitationView),
+    list: async () => (await this.#ofNodes()).map((it) => this.#view(it)),
     previewRevocation: async ({ id }) => await this.#preview(find(await this.#ofNodes(), id)),
     revoke: async (input, call) =>
       await this.#revoke(find(await this.#ofNodes(), input.id), input, call),
@@ -160,7 +160,7 @@ export class Invitations {
       const origin = address === undefined ? this.#deps.consoleOrigin() : `https://${addresses[0]}`;
       return await this.#create(options, call, maySetPassword(options.login, user) ? origin : null);
     },
-    list: async (_, call) => (await this.#ofUsers(call)).map(invitationView),
+    list: async (_, call) => (await this.#ofUsers(call)).map((it) => this.#view(it)),
     previewRevocation: async ({ id }, call) =>
       await this.#preview(find(await this.#ofUsers(call), id)),
     revoke: async (input, call) =>
@@ -307,7 +307,7 @@ export class Invitations {
       token,
     };
     return {
-      ...invitationView(record),
+      ...this.#view(record),
       summary: invitationSummary(record, this.#deps.clusterName),
       code,
       link: linkOrigin && `${linkOrigin}/invitation?token=${token}`,
@@ -315,6 +315,22 @@ export class Invitations {
       install_command: curlCommand(target),
       wget_command: wgetCommand(target),
       powershell_command: powerShellCommand(target),
+    };
+  }
+
+  #view(record: JoinCodeRecord): InvitationView {
+    return {
+      id: record.id,
+      kind: invitationKind(record),
+      name: record.name ?? null,
+      user: record.login?.user ?? null,
+      creates_user: record.login?.isNewUser === true,
+      roles: record.roles,
+      created_at: isoTime(record.createdAt),
+      expires_at: isoTime(record.expiresAt),
+      used_from: record.firstUse?.source ?? null,
+      node_id: record.usedBy,
+      node: this.#deps.enrolment.node(record.usedBy)?.name ?? null,
     };
   }
 
@@ -381,7 +397,7 @@ export class Invitations {
       record,
       call.commit.with(() => this.#revocations(record)),
     );
-    return invitationView(record);
+    return this.#view(record);
   }
 
   #revocations({ login, loginId }: JoinCodeRecord): readonly Step[] {
@@ -439,19 +455,4 @@ function commandWithoutInstall(record: JoinCodeRecord, code: string): string {
   if (kind === 'user') return `MUSTER_JOIN=${code} muster login`;
   if (record.login) return `MUSTER_JOIN=${code} sh -c 'muster join --detach && muster login'`;
   return `muster join ${code}${kind === 'lent' ? ' --lent' : ''}`;
-}
-
-function invitationView(record: JoinCodeRecord): InvitationView {
-  return {
-    id: record.id,
-    kind: invitationKind(record),
-    name: record.name ?? null,
-    user: record.login?.user ?? null,
-    creates_user: record.login?.isNewUser === true,
-    roles: record.roles,
-    created_at: isoTime(record.createdAt),
-    expires_at: isoTime(record.expiresAt),
-    used_from: record.firstUse?.source ?? null,
-    node_id: record.usedBy,
-  };
 }
