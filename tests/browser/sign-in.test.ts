@@ -8,9 +8,9 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, test } from 'node:test';
 import type { Page } from 'playwright-core';
+import { type OidcAccounts, startOidcServer } from '../support/oidc-server.ts';
 import { until } from '../support/until.ts';
 import { startMuster } from './muster-home.ts';
-import { type OidcAccounts, startOidcServer } from './oidc-server.ts';
 import { launchBrowser, openPage } from './test-browser.ts';
 
 const host = '127.0.6.20';

@@ -98,6 +98,8 @@ export interface TestClusterOptions {
   readonly console?: ConsoleFiles;
   /** Default: host accounts may not sign in. */
   readonly hostAccounts?: ControllerDeps['hostAccounts'];
+  /** Default: there is no single sign-on. */
+  readonly oidcProvider?: ControllerDeps['oidcProvider'];
   /** Default: the real notification channels. */
   readonly createChannel?: ChannelsDeps['createChannel'];
   /** Resolves image digests. Default: no image is found. */
@@ -123,6 +125,7 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     }),
     ...(options.createChannel && { createChannel: options.createChannel }),
     ...(options.hostAccounts && { hostAccounts: options.hostAccounts }),
+    ...(options.oidcProvider && { oidcProvider: options.oidcProvider }),
     ...(options.imageByDigest && { imageByDigest: options.imageByDigest }),
   });
   const { home, log, membership, authority, keyPem, address } = fixture;
