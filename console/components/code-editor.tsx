@@ -4,8 +4,10 @@ import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import type { createEditor } from './code-mirror.ts';
 import type { FieldValue } from './form.tsx';
 
-/** The editors on the page, by file name. */
-export const editors = new Map<string, ReturnType<typeof createEditor>>();
+type Editor = ReturnType<typeof createEditor>;
+
+/** The editors on the page, by file name. That of the previous page stays until its effect is cleaned up. */
+export const editors = new Map<string, Editor>();
 
 export function CodeEditor({
   label,
@@ -19,6 +21,7 @@ export function CodeEditor({
   readonly hint?: string;
 }) {
   const host = useRef<HTMLDivElement>(null);
+  const editor = useRef<Editor | null>(null);
   const field = useRef(value);
   field.current = value;
   const hasFailed = useSignal(false);
@@ -27,18 +30,20 @@ export function CodeEditor({
     const store = (text: string) => (field.current.value = text);
     const mount = async () => {
       const { createEditor: create } = await import('./code-mirror.ts');
-      if (isMounted && host.current)
-        editors.set(name, create(host.current, label, field.current.value, store));
+      if (!isMounted || !host.current) return;
+      editor.current = create(host.current, label, field.current.value, store);
+      editors.set(name, editor.current);
     };
     mount().catch(() => (hasFailed.value = true));
     return () => {
       isMounted = false;
-      editors.get(name)?.destroy();
-      editors.delete(name);
+      if (editors.get(name) === editor.current) editors.delete(name);
+      editor.current?.destroy();
+      editor.current = null;
     };
   }, [name, label, hasFailed]);
   const text = value.value;
-  useLayoutEffect(() => editors.get(name)?.setText(text), [name, text]);
+  useLayoutEffect(() => editor.current?.setText(text), [text]);
   return (
     <div class="field">
       <span>{label}</span>

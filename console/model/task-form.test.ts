@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../src/client/client.ts';
 import { elementsOf } from './array-form.ts';
-import { emptyForm, formOf, specOf } from './task-form.ts';
+import { editedSpec, emptyForm, formOf, specOf } from './task-form.ts';
 
 test('empty fields are omitted from the spec', () => {
   assert.deepEqual(specOf({ ...emptyForm, command: 'uname -a | cat' }), {
@@ -132,6 +132,15 @@ test('a spec round-trips through the form, including fields that the form does n
   const shell = formOf({ command: ['sh', '-c', 'a | b'] });
   assert.deepEqual([shell.command, shell.isShell], ['a | b', true]);
   assert.equal(formOf(spec).memory, '1536m');
+});
+
+test('an edit changes only the edited fields of a spec', () => {
+  const kept: TaskSpec = { command: ['sh', '-c', 'true'], network: false, after: { '7': 'ok' } };
+  const spec: TaskSpec = { ...kept, image: 'alpine', env: { ' ODD': ' kept ' } };
+  assert.deepEqual(editedSpec(spec, { ...formOf(spec), image: '', node: 'nas' }), {
+    ok: true,
+    spec: { ...kept, env: spec.env, requirements: { node: 'nas' } },
+  });
 });
 
 test('container settings round-trip through the form', () => {

@@ -15,6 +15,7 @@ import { MusterError } from '../../src/lib/errors.ts';
 import { definedFields } from '../../src/lib/pick.ts';
 import { durationOf, numberOf, sizeOf, sizeUnits, timeUnits, withUnit } from './amounts.ts';
 import { type ContainerForm, containerFormOf, containerOptionsOf } from './container-form.ts';
+import { isSame } from './drafts.ts';
 
 /** The form's raw values. */
 export interface TaskForm extends ContainerForm {
@@ -394,6 +395,21 @@ export function formOf(spec: TaskSpec): TaskForm {
       ...(Object.keys(otherRequirements).length > 0 && { requirements: otherRequirements }),
     },
   };
+}
+
+/** Applies only the form's changes to a spec, so that all other fields stay exactly as they are. */
+export function editedSpec(original: TaskSpec, form: TaskForm): SpecResult {
+  const before = specOf(formOf(original));
+  const after = specOf(form);
+  if (!before.ok || !after.ok) return after;
+  const spec: TaskSpec = { ...original };
+  // `Object.keys` loses the type of the keys.
+  for (const field of Object.keys({ ...before.spec, ...after.spec }) as (keyof TaskSpec)[]) {
+    if (isSame(before.spec[field], after.spec[field])) continue;
+    if (field in after.spec) Object.assign(spec, { [field]: after.spec[field] });
+    else delete spec[field];
+  }
+  return { ok: true, spec };
 }
 
 function numberText(value: number | undefined): string {

@@ -27,6 +27,7 @@ const columns: readonly PlainColumn<ShareView>[] = [
   { title: 'Name', isLong: true, cell: ({ name }) => sanitise(name ?? '–') },
   { title: 'Access', cell: accessText },
   { title: 'Served', isLong: true, cell: servedText },
+  { title: 'Used by', isLong: true, cell: (it) => sanitise(it.used_by.join(', ') || '–') },
 ];
 
 export function Shares() {
@@ -48,10 +49,10 @@ export function Shares() {
         rows={shares}
         keyOf={({ node_id: id, path }) => `${id}:${path}`}
         columns={columns}
-        actions={({ node_id: id, name, path }) => (
+        actions={({ node, name, path }) => (
           <>
             <GrantsButton kind="share" name={name ?? path} mayGrant={isAdmin()} />
-            <StopSharingButton nodeId={id} directory={path} onClosed={refresh} />
+            <StopSharingButton node={node} directory={path} onClosed={refresh} />
           </>
         )}
         empty={

@@ -1,12 +1,15 @@
 /** Browser tests for correcting work, for complete lists, and for edits that must not be lost. */
 import assert from 'node:assert/strict';
-import { readFile } from 'node:fs/promises';
+import { chmod, mkdtemp, readFile, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../support/until.ts';
+import { viewerLink } from './muster-home.ts';
 import { nextFrame, overflowFindings, showPath } from './page-checks.ts';
-import { openConsole } from './test-browser.ts';
+import { openConsole, openPage } from './test-browser.ts';
 
-const { muster, page, pageErrors } = await openConsole('127.0.6.62');
+const { muster, browser, page, pageErrors } = await openConsole('127.0.6.62');
 const dialog = page.getByRole('dialog');
 const panel = page.getByRole('complementary');
 const button = (name: string) => page.getByRole('button', { name, exact: true });
@@ -239,6 +242,67 @@ test('replacing a secret needs a confirmation, and a key can act as its creator'
   await confirm('Create');
   await confirm('Done');
   await page.getByRole('row', { name: /@laptop .* user:/ }).waitFor();
+});
+
+test('a share shows its users, and its removal names the service that would not start', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'muster-share-'));
+  t.after(() => rm(directory, { recursive: true }));
+  await chmod(directory, 0o755);
+  await muster.muster('shares', 'create', directory);
+  await muster.muster(
+    'deploy',
+    'gallery',
+    '--mount',
+    `${directory}:/photos`,
+    '--',
+    'sleep',
+    '1000',
+  );
+  await showPath(page, '/shares');
+  await page
+    .getByRole('row', { name: /gallery/ })
+    .getByRole('button', { name: 'Stop sharing' })
+    .click();
+  await dialog.getByText('service gallery, which mounts').waitFor();
+  await assertFitsPhone();
+  await confirm('Cancel');
+  await muster.muster('services', 'stop', 'gallery');
+  await showPath(page, '/services/gallery?tab=log');
+  await panel.getByText('The service is stopped. This is the log of its last replica.').waitFor();
+  await showPath(page, '/services/wiki-app');
+  await button('Remove…').click();
+  await dialog.getByText('belongs to the project wiki').waitFor();
+  await confirm('Cancel');
+});
+
+test('the quick filters fit next to the form on a laptop', async () => {
+  await page.setViewportSize({ width: 1280, height: 800 });
+  await showPath(page, '/tasks/new');
+  await page.locator('.segmented').getByText('Replicas').waitFor();
+  assert.deepEqual(
+    await page
+      .locator('.segmented')
+      .evaluateAll((all) => all.filter((it) => it.scrollWidth > it.clientWidth).length),
+    0,
+  );
+  await page.setViewportSize({ width: 1440, height: 900 });
+});
+
+test('a viewer is offered no tab, and sends no request, that needs an admin', async () => {
+  const viewer = await openPage(browser, await viewerLink(muster), pageErrors);
+  const denied: string[] = [];
+  viewer.on('response', (it) => void (it.status() === 403 && denied.push(it.url())));
+  for (const path of ['/nodes', '/settings']) {
+    await viewer.goto(muster.origin + path);
+    await viewer.getByText('vera viewer').waitFor();
+  }
+  await viewer.getByRole('link', { name: 'Sessions' }).waitFor();
+  assert.equal(
+    await viewer.getByRole('link', { name: /^(Users|API keys|Join codes|Audit log)$/ }).count(),
+    0,
+  );
+  assert.deepEqual(denied, []);
+  await viewer.context().close();
 });
 
 test('signing out clears the terminal’s history and all drafts, also in another tab', async () => {

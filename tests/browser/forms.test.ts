@@ -1,110 +1,234 @@
 /** Submits every choice of the console's forms, and checks that the controller understands each request. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
-import type { Locator } from 'playwright-core';
+import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, type TestContext, test } from 'node:test';
+import type { Locator, Request } from 'playwright-core';
 import { testSmtpServer } from '../../src/observability/alerts/testing/smtp-server.ts';
 import { testWebhook } from '../../src/observability/alerts/testing/webhook.ts';
-import { nextFrame, showPath } from './page-checks.ts';
+import { until } from '../support/until.ts';
+import { startMuster } from './muster-home.ts';
+import { nextFrame } from './page-checks.ts';
 import { openConsole } from './test-browser.ts';
 
-const { muster, page, pageErrors } = await openConsole('127.0.6.61');
-const [{ name: node }] = JSON.parse(await muster.muster('nodes', 'list', '--format', 'json'));
+const { muster: first, page, pageErrors } = await openConsole('127.0.6.61');
+const { muster } = first;
+const [{ name: node }] = JSON.parse(await muster('nodes', 'list', '--format', 'json'));
+const second = await startMuster('127.0.6.63', '127.0.6.61', { MUSTER_NAME: 'second' });
+after(() => second.stop());
+await until('the node is approved', () => muster('nodes', 'approve', 'second', '--yes'));
+await second.started();
 
-type Values = Readonly<Record<string, string>>;
+const directory = await mkdtemp(join(tmpdir(), 'muster-forms-'));
+after(() => rm(directory, { recursive: true }));
+await chmod(directory, 0o755);
+const archive = join(directory, 'empty.tar');
+await writeFile(archive, new Uint8Array(1024));
+const compose = '{name: shop, services: {app: {command: sleep 1000}, job: {command: sleep 1000}}}';
+await writeFile(join(directory, 'compose.yaml'), compose);
+await muster('deploy', '--file', join(directory, 'compose.yaml'), '--detach');
+await muster('deploy', 'web', '--detach', '--port', 'http', '--', 'sleep', '1000');
+await muster('users', 'invite', 'ben');
+await muster('volumes', 'create', 'data', '--on', node);
 
-/** The page, the button that opens the form, and the values of its fields by label. */
-const forms: readonly (readonly [path: string, button: string | null, values?: Values])[] = [
-  ['/settings/users', 'Add user', { Password: 'a long password' }],
-  ['/settings/users', 'Invite user'],
-  ['/settings/users', '× 1'],
-  ['/settings/keys', 'Create API key'],
-  ['/settings/join', 'Create join code'],
-  ['/alerts', 'Add channel…'],
-  ['/alerts', 'Edit…'],
-  ['/schedules', 'Create schedule…', { Command: 'true', 'Cron expression': '0 0 1 1 *' }],
-  ['/secrets', 'Set secret…'],
-  ['/secrets', 'Grants…', { Grantee: 'nobody' }],
-  ['/memory', 'Allocate…', { Size: '1m' }],
-  ['/volumes', 'Create volume…'],
-  ['/shares', 'Share directory…', { Directory: '/var/tmp/muster-no-such-directory' }],
-  ['/tasks/new', null, { Command: 'true' }],
-  ['/services/_new', null, { Command: 'true', Replicas: '0' }],
-  [`/nodes/${node}`, 'Edit rules…'],
+interface FormCase {
+  readonly path: string;
+  /** The button that opens the dialog. Without it, the page itself has the form. */
+  readonly button?: string;
+  /** The text of the table row that has the button. */
+  readonly row?: string;
+  /** By label. Every other required field gets a new name. */
+  readonly values?: Readonly<Record<string, string>>;
+  /** By the label of a choice, the values that it needs. */
+  readonly valuesWith?: Readonly<Record<string, Readonly<Record<string, string>>>>;
+}
+
+const password = 'a long password';
+const repository = { Password: password, 'Repeat the password': password };
+
+/** A later form can use what an earlier one has created. */
+const forms: readonly FormCase[] = [
+  { path: '/settings/users', button: 'Add user', values: { Password: password } },
+  { path: '/settings/users', button: 'Invite user' },
+  { path: '/settings/users', button: '× 1', row: 'new-' },
+  {
+    path: '/settings/users',
+    button: 'Link…',
+    row: 'new-',
+    values: { 'Account on the controller': 'daemon' },
+  },
+  { path: '/settings/users', button: 'Remove…', row: 'new-' },
+  { path: '/settings/keys', button: 'Create API key' },
+  { path: '/settings/keys', button: 'Rate limit…', row: 'new-' },
+  { path: '/settings/join', button: 'Create join code' },
+  { path: '/alerts', button: 'Create silence…' },
+  { path: '/alerts', button: 'Add channel…', values: { Command: '/bin/true' } },
+  { path: '/alerts', button: 'Edit…' },
+  { path: '/policies', button: 'Set price…', values: { Price: '0.5' } },
+  { path: '/schedules', button: 'Create schedule…' },
+  { path: '/schedules', button: 'Edit…' },
+  { path: '/secrets', button: 'Set secret…' },
+  { path: '/secrets', button: 'Grants…' },
+  { path: '/memory', button: 'Allocate…', values: { Size: '1m' } },
+  { path: '/shares', button: 'Share directory…', values: { Directory: directory } },
+  { path: '/shares', button: 'Grants…' },
+  { path: '/tasks/new', valuesWith: { 'Launch with MPI': { 'Number of nodes': '2' } } },
+  { path: '/services/_new', values: { Replicas: '0' } },
+  { path: '/services/web?tab=change' },
+  { path: '/services/web', button: 'Grants…' },
+  { path: '/projects/shop?tab=edit' },
+  { path: '/projects/shop', button: 'Run a command…' },
+  { path: '/volumes', button: 'Create volume…' },
+  { path: '/volumes', button: 'Import volume…', values: { Node: node } },
+  { path: '/volumes', button: 'Move…', row: 'new-' },
+  {
+    path: '/volumes',
+    button: 'Replicate…',
+    values: { 'Volume, project or service': 'data', 'Node for the copy': 'second' },
+  },
+  { path: '/backups', button: 'New backup…', values: repository },
+  { path: '/backups', button: 'Restore from a repository…', values: repository },
+  { path: '/pools', button: 'Add pool…' },
+  { path: '/nodes/second', button: 'Edit rules…' },
+  { path: '/nodes/second', button: 'Stop lending…' },
+  { path: '/nodes/second', button: 'Labels…', values: { Labels: 'rack=2' } },
+  { path: '/nodes/second', button: 'Untrust…' },
+  { path: '/nodes/second', button: 'Rename…', values: { Name: 'other' } },
+  { path: '/policies', button: 'New policy…' },
 ];
 
-const controls = (form: Locator) => form.locator('.field select, input[type=checkbox]');
-let formCount = 0;
+/** A field's label, and the value of an option, or null for a checkbox. */
+type Choice = readonly [label: string, option: string | null];
 
-async function open(path: string, button: string | null): Promise<Locator> {
-  await showPath(page, '/overview');
-  await showPath(page, path);
-  if (button !== null) await page.getByRole('button', { name: button }).first().click();
-  const form = page.locator(button === null ? '.panel form' : 'dialog form').first();
+const controls = 'label.field select, label.check input';
+const unfold = () =>
+  page.evaluate(`document.querySelectorAll('form details').forEach((it) => (it.open = true))`);
+
+/** Loads the page, which also discards the draft of the previous submission. */
+async function open({ path, button, row }: FormCase): Promise<Locator> {
+  if (button === 'Stop lending…') await second.muster('lend', 'on');
+  await page.goto(first.origin + path);
+  if (button !== undefined) {
+    const scope = row === undefined ? page : page.locator('tr', { hasText: row });
+    const opener = scope.locator('button', { hasText: button }).first();
+    await opener.waitFor({ state: 'attached' });
+    if (await opener.isHidden()) await opener.locator('xpath=ancestor::details/summary').click();
+    await opener.click();
+  }
+  const form = page.locator(`${button === undefined ? '#content' : 'dialog'} form[novalidate]`);
   await form.waitFor();
-  await page.evaluate(
-    `document.querySelectorAll('form details').forEach((it) => (it.open = true))`,
-  );
+  await form.getByText('Loading…').first().waitFor({ state: 'detached' });
+  await unfold();
   return form;
 }
 
-/** Fills in the given fields, and every other required one that is empty. */
-async function fill(form: Locator, values: Values): Promise<void> {
-  formCount += 1;
-  for (const field of await form.locator('label.field').all()) {
-    const label = await field.locator('> span').innerText();
-    const input = field.locator('input, textarea, select');
-    const isRequired = (await input.getAttribute('required')) !== null;
-    if ((await field.locator('select').count()) > 0) {
-      if (isRequired) await input.selectOption({ index: 1 });
-    } else if (label === 'Node' && isRequired) await input.fill(node);
-    else if (values[label] !== undefined) await input.fill(values[label]);
-    else if (isRequired && (await input.inputValue()) === '') await input.fill(`n${formCount}`);
+const matches = async (element: Locator, selector: string) =>
+  (await element.and(page.locator(selector)).count()) > 0;
+const labelOf = (control: Locator) => control.locator('xpath=ancestor::label/span').innerText();
+
+async function choicesOf(form: Locator): Promise<readonly Choice[]> {
+  const choices: Choice[] = [];
+  for (const control of await form.locator(controls).all()) {
+    const label = await labelOf(control);
+    if ((await control.getAttribute('type')) === 'checkbox') choices.push([label, null]);
+    for (const option of await control.locator('option').all())
+      if (!(await matches(option, ':checked, :disabled')))
+        choices.push([label, (await option.getAttribute('value')) ?? '']);
+  }
+  return choices;
+}
+
+async function choose(form: Locator, [label, value]: Choice): Promise<void> {
+  const control = form
+    .locator('label', { has: page.getByText(label, { exact: true }) })
+    .locator('select, input')
+    .first();
+  await (value === null ? control.click() : control.selectOption({ value }));
+  await nextFrame(page);
+  await form.waitFor();
+  await unfold();
+}
+
+/** Every address leads to a server of this test. */
+async function commonValues(t: TestContext) {
+  const { url } = await testWebhook(t);
+  const refusing = await testWebhook(t);
+  refusing.respondWith(403);
+  const { origin, host } = new URL(refusing.url);
+  return {
+    'Topic URL': url,
+    'Webhook URL': url,
+    'SMTP server': (await testSmtpServer(t)).address,
+    Recipients: 'ann@example.org',
+    Command: 'true',
+    Grantee: 'ben',
+    'Named users': 'ben',
+    'Cron expression': '0 0 1 1 *',
+    Directory: join(directory, 'backups'),
+    'https://s3.example.org/bucket': `${origin}/bucket`,
+    'https://host:8000/backups': `${origin}/backups`,
+    'user@host:/backups': `//user@${host}//backups`,
+    'Host key': `ssh-ed25519 ${'A'.repeat(68)}`,
+  };
+}
+
+let nameCount = 0;
+
+/** @param values By label or by placeholder. */
+async function fill(form: Locator, values: Readonly<Record<string, string>>): Promise<void> {
+  for (const input of await form.locator('label.field :is(input, textarea, select)').all()) {
+    const label = await labelOf(input);
+    const value =
+      values[label] ??
+      values[(await input.getAttribute('placeholder')) ?? ''] ??
+      /^Type (.*) to confirm$/.exec(label)?.[1];
+    const isMissing = await matches(input, ':required:invalid');
+    if (await matches(input, 'select')) {
+      if (isMissing) await input.selectOption({ index: 1 });
+    } else if (label === 'Archive') await input.setInputFiles(archive);
+    else if (value !== undefined) await input.fill(value);
+    else if (isMissing) await input.fill(label === 'Node' ? node : `new-${++nameCount}`);
   }
 }
 
-/** A refusal of the work is fine, but not a request that violates the endpoint's schema. */
-async function submit(form: Locator, what: string): Promise<void> {
-  const responding = page.waitForResponse((it) => it.request().method() !== 'GET');
+/** Returns the faults. The cluster's state may prevent the work, but the request must be valid. */
+async function submit(form: Locator): Promise<readonly string[]> {
+  const sent: Request[] = [];
+  const record = (request: Request) => void (request.method() !== 'GET' && sent.push(request));
+  page.on('request', record);
   await form.locator('button[type=submit]').click();
-  const { message = '', details } = await (await responding).json();
-  assert.doesNotMatch(
-    message,
-    /^unknown field|^the (field|name|body|query) .*(missing|not valid)/,
-    `${what}: ${message}; ${details}`,
-  );
+  await nextFrame(page);
   await page.getByRole('button', { name: 'Working…' }).waitFor({ state: 'detached' });
+  page.off('request', record);
+  const shown = await page.locator('form [role=alert]').allInnerTexts();
+  if (sent.length === 0) return [`no request was sent: ${shown.join(' ')}`];
+  const responses = await Promise.all(sent.map((it) => it.response()));
+  return [
+    ...responses.flatMap((it) => (it?.status() === 400 ? `${it.url()}: ${shown.join(' ')}` : [])),
+    ...shown.filter((text) => /must match|field description/.test(text)),
+  ];
 }
 
-for (const [path, button, values = {}] of forms) {
-  test(`every choice of ${button ?? 'the form'} at ${path.replace(node, 'NODE')} is accepted`, async (t) => {
-    const { url } = await testWebhook(t);
-    const { address } = await testSmtpServer(t);
-    const channel = { 'Topic URL': url, 'Webhook URL': url, 'SMTP server': address };
-    const all = { ...channel, Recipients: 'ann@example.org', Command: '/bin/true', ...values };
-    const choices: (readonly [label: string, option: number | null])[] = [];
-    for (const control of await controls(await open(path, button)).all()) {
-      const label = await control.locator('xpath=ancestor::label/span').innerText();
-      const options = await control.locator('option').count();
-      if (options === 0) choices.push([label, null]);
-      for (let option = 1; option < options; option++) choices.push([label, option]);
+for (const formCase of forms) {
+  const { path, button = 'the form', values, valuesWith = {} } = formCase;
+  test(`every choice of ${button} at ${path} is accepted`, async (t) => {
+    const common = { ...(await commonValues(t)), ...values };
+    const faults: string[] = [];
+    // Every application gives the same request.
+    const known = new Set(['Application']);
+    // A choice can reveal further fields, whose choices then extend this list.
+    const combinations: (readonly Choice[])[] = [[]];
+    for (const choices of combinations) {
+      const form = await open(formCase);
+      for (const choice of choices) await choose(form, choice);
+      const revealed = (await choicesOf(form)).filter(([label]) => !known.has(label));
+      for (const [label] of revealed) known.add(label);
+      combinations.push(...revealed.map((choice) => [...choices, choice]));
+      await fill(form, { ...common, ...valuesWith[choices.at(-1)?.[0] ?? ''] });
+      faults.push(...(await submit(form)).map((it) => `${choices.join(' ')}: ${it}`));
     }
-    await submit(await prepared(), 'the defaults');
-    for (const choice of choices) await submit(await prepared(choice), choice.join(' '));
-
-    async function prepared(choice?: (typeof choices)[number]): Promise<Locator> {
-      const form = await open(path, button);
-      if (choice !== undefined) {
-        const [label, index] = choice;
-        const control = form
-          .locator('label', { has: page.getByText(label, { exact: true }) })
-          .locator('select, input')
-          .first();
-        await (index === null ? control.click() : control.selectOption({ index }));
-        await nextFrame(page);
-      }
-      await fill(form, all);
-      return form;
-    }
+    assert.deepEqual(faults, []);
   });
 }
 

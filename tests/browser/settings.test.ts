@@ -160,8 +160,8 @@ test('a colleague accepts an invitation with only a browser, and signs in again 
   await ben.getByLabel('Password').fill('a long password');
   await ben.getByRole('button', { name: 'Sign in' }).click();
   await ben.getByText('ben viewer').waitFor();
-  await row('used from').getByRole('button', { name: 'Revoke…' }).click();
-  await button('Revoke').click();
+  await row('used from').getByRole('button', { name: 'Undo…' }).click();
+  await button('Undo').click();
   await ben.getByText('You are not signed in').waitFor();
   await ben.context().close();
 });

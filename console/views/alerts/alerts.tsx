@@ -15,6 +15,7 @@ import { Message } from '../../components/message.tsx';
 import { State } from '../../components/state.tsx';
 import { ago, dateAndTime, ownerName, sanitise } from '../../model/format.ts';
 import { Attention } from '../cluster/attention.tsx';
+import { NodeField } from '../nodes/node-field.tsx';
 import { AlertRules, useAlertRules } from './alert-rules.tsx';
 import { AlertChannels } from './channels.tsx';
 
@@ -282,13 +283,7 @@ function SilenceForm({
         value={selectedRule}
         options={[['', 'All rules'], ...names.map((name) => [name, name] as const)]}
       />
-      <TextField
-        label="Node"
-        name="node"
-        value={nodeName}
-        required={false}
-        hint="Node name. Leave empty for all nodes."
-      />
+      <NodeField value={nodeName} required={false} hint="Leave empty for all nodes." />
       <SelectField label="Duration" value={forMs} options={durations} />
       <TextField
         label="Reason (optional)"

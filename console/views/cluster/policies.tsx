@@ -207,7 +207,7 @@ function TestResult({
           .map(({ task_id: id, name, effect, moved_to: to, reason }) => (
             <li key={id}>
               <b>{to === null ? effect : `${effect} to ${to}`}</b> {sanitise(name)}{' '}
-              <span class="muted">{sanitise(reason)}</span>
+              <span class="muted">{escapeInvisible(reason)}</span>
             </li>
           ))}
       </ul>
@@ -254,7 +254,7 @@ function PriceEditor({ node, onClose }: { readonly node: NodeView; readonly onCl
   const price = useSignal(String(node.price ?? ''));
   const save = () =>
     request('POST /nodes/:id/price', {
-      id: node.id,
+      id: node.name,
       ...(price.value !== '' && { price: Number(price.value) }),
     });
   return (

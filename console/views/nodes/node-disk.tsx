@@ -18,7 +18,7 @@ import { percent, sanitise, size } from '../../model/format.ts';
 /** A measurement walks all of the node's files. */
 const refreshMs = 3_600_000;
 
-export function NodeDisks({ node: { id, metrics } }: { readonly node: NodeDetailView }) {
+export function NodeDisks({ node: { name, metrics } }: { readonly node: NodeDetailView }) {
   const isOpen = useSignal(false);
   const { disk_usage: usage, disk_free_bytes: free_bytes, file_systems: others = [] } = metrics;
   const own = usage === undefined ? [] : [{ mount_point: 'Data directory', usage, free_bytes }];
@@ -50,7 +50,7 @@ export function NodeDisks({ node: { id, metrics } }: { readonly node: NodeDetail
           }}
         >
           <Summary>Disk space by use</Summary>
-          {isOpen.value ? <DiskUsage id={id} /> : null}
+          {isOpen.value ? <DiskUsage id={name} /> : null}
         </details>
       )}
     </Card>

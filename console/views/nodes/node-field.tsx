@@ -3,17 +3,37 @@ import { useEffect, useId } from 'preact/hooks';
 import { type FieldValue, TextField } from '../../components/form.tsx';
 import { useNodesNamed } from './node-list.ts';
 
-/** Suggests the nodes' names, and is filled in if the cluster has only one node. */
-export function NodeField({ value }: { readonly value: FieldValue }) {
+/** Suggests the nodes' names. If it is required, it is filled in when the cluster has only one node. */
+export function NodeField({
+  value,
+  label = 'Node',
+  name: field = 'node',
+  hint,
+  required = true,
+}: {
+  readonly value: FieldValue;
+  readonly label?: string;
+  /** The API's name for the field. */
+  readonly name?: string;
+  readonly hint?: string;
+  readonly required?: boolean;
+}) {
   const listId = useId();
   const found = useNodesNamed(value.value);
-  const only = found?.totals.nodes === 1 ? found.nodes[0]?.name : undefined;
+  const only = required && found?.totals.nodes === 1 ? found.nodes[0]?.name : undefined;
   useEffect(() => {
     if (only !== undefined && value.value === '') value.value = only;
   }, [only]);
   return (
     <>
-      <TextField label="Node" name="node" value={value} list={listId} />
+      <TextField
+        label={label}
+        name={field}
+        value={value}
+        hint={hint}
+        required={required}
+        list={listId}
+      />
       <datalist id={listId}>
         {found?.nodes.map(({ id, name }) => (
           <option key={id} value={name} />

@@ -9,7 +9,7 @@ import { Confirm, ConfirmButton, DialogButton } from '../../components/dialog.ts
 import { bindField, Checkbox, SelectField, TextField } from '../../components/form.tsx';
 import { RemovalButton } from '../../components/removal.tsx';
 import { Verdict } from '../../components/state.tsx';
-import { sanitise, until } from '../../model/format.ts';
+import { escapeInvisible, sanitise, until } from '../../model/format.ts';
 import { lendingChangeOf, lendingFormOf, lendingSummary } from '../../model/lending-form.ts';
 import { GrantsButton } from '../services/grants.tsx';
 import { NodeField } from './node-field.tsx';
@@ -45,7 +45,9 @@ export function NodeLending({
         shares.
       </p>
       <LendingLine lending={lending} />
-      {summary.length === 0 ? null : <p class="muted">Rules: {sanitise(summary.join(' · '))}</p>}
+      {summary.length === 0 ? null : (
+        <p class="muted">Rules: {escapeInvisible(summary.join(' · '))}</p>
+      )}
       {(rules.directories ?? []).map((directory) => {
         const names = Object.entries(rules.named_directories ?? {});
         const [name = directory] = names.find(([, path]) => path === directory) ?? [];
@@ -57,14 +59,16 @@ export function NodeLending({
               {serving ? (
                 <span class="muted">
                   {` · ${servedTexts[remoteAccessOf(rules, directory)]}`}
-                  {serving.obstacle ? `, because ${sanitise(serving.obstacle.reason)}` : null}
+                  {serving.obstacle
+                    ? `, because ${escapeInvisible(serving.obstacle.reason)}`
+                    : null}
                   {serving.users ? ` · only for ${sanitise(serving.users.join(', '))}` : null}
                 </span>
               ) : null}
             </span>
             <GrantsButton kind="share" name={name} mayGrant={isAdmin()} />
             {node.mode === 'managed' && (
-              <StopSharingButton nodeId={node.id} directory={directory} onClosed={onChanged} />
+              <StopSharingButton node={node.name} directory={directory} onClosed={onChanged} />
             )}
           </div>
         );
@@ -110,7 +114,7 @@ function LendingLine({ lending }: { readonly lending: LendingView }) {
   return (
     <p>
       <Verdict level={isOpen ? 'ok' : 'warning'}>{isOpen ? 'Lending' : 'Not lending'}</Verdict>
-      {isOpen ? null : `: ${sanitise(reasons.join('; '))}`}
+      {isOpen ? null : `: ${escapeInvisible(reasons.join('; '))}`}
       {timeLeft === '' ? null : (
         <span class="muted"> {isOpen ? `(ends ${timeLeft})` : `(resumes ${timeLeft})`}</span>
       )}
@@ -119,11 +123,12 @@ function LendingLine({ lending }: { readonly lending: LendingView }) {
 }
 
 export function StopSharingButton({
-  nodeId,
+  node,
   directory,
   onClosed,
 }: {
-  readonly nodeId: string;
+  /** The name of the node. */
+  readonly node: string;
   readonly directory: string;
   readonly onClosed: () => void;
 }) {
@@ -135,9 +140,9 @@ export function StopSharingButton({
         action="Stop sharing"
         onClosed={onClosed}
         preview={(signal) =>
-          request('GET /nodes/:id/removal', { id: nodeId, share: directory }, { signal })
+          request('GET /nodes/:id/removal', { id: node, share: directory }, { signal })
         }
-        remove={() => request('POST /nodes/:id/lending', { id: nodeId, unshare: directory })}
+        remove={() => change({ name: node }, { unshare: directory })}
       >
         <p>Running tasks on this node keep their access until they restart.</p>
       </RemovalButton>
@@ -269,7 +274,6 @@ function LendingRulesDialog({ node, lending: { rules }, onClose }: LendingProps 
   );
 }
 
-/** The audit log shows the node as the request names it, and a name is easier to read than an id. */
 async function change({ name: id }: Pick<NodeView, 'name'>, values: LendingChange): Promise<void> {
   await request('POST /nodes/:id/lending', { id, ...values });
 }

@@ -390,7 +390,7 @@ function Rename({ node, onClose }: { readonly node: NodeView; readonly onClose: 
       title={`Rename ${sanitise(node.name)}`}
       action="Rename"
       onClose={onClose}
-      onConfirm={() => request('POST /nodes/:id/name', { id: node.id, name: name.value })}
+      onConfirm={() => request('POST /nodes/:id/name', { id: node.name, name: name.value })}
     >
       <TextField
         label="Name"

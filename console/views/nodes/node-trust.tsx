@@ -76,7 +76,7 @@ export function ChangeTrust({
       action={action}
       onClose={() => (notes.value === null ? onClose() : undefined)}
       onConfirm={async () => {
-        notes.value = (await request('POST /nodes/:id/trust', { id: node.id, trusted })).notes;
+        notes.value = (await request('POST /nodes/:id/trust', { id: node.name, trusted })).notes;
       }}
     >
       <p>
@@ -104,7 +104,7 @@ export function GatewayButton({
       title={`Gateway role of ${sanitise(node.name)}`}
       action={action}
       onClosed={onChanged}
-      onConfirm={() => request('POST /nodes/:id/gateway', { id: node.id, enabled })}
+      onConfirm={() => request('POST /nodes/:id/gateway', { id: node.name, enabled })}
     >
       <p>
         A gateway serves public domains and the services that require sign-in. It receives the

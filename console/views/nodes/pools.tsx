@@ -20,6 +20,7 @@ import {
   size,
 } from '../../model/format.ts';
 import { SectionTabs } from '../navigation.tsx';
+import { NodeField } from './node-field.tsx';
 
 export function Pools() {
   const { data, error, refresh } = useLive('pools', (signal) =>
@@ -106,7 +107,8 @@ function Pool({ pool, refresh }: { readonly pool: PoolView; readonly refresh: ()
       {failure === null ? null : (
         <details class="more" open={pool.failures > 0}>
           <Summary>
-            Last failure: {failure.worker} on {dateAndTime(failure.at)}: {sanitise(failure.reason)}
+            Last failure: {failure.worker} on {dateAndTime(failure.at)}:{' '}
+            {escapeInvisible(failure.reason)}
           </Summary>
           <pre tabIndex={0}>{failure.output?.split('\n').map(escapeInvisible).join('\n')}</pre>
         </details>
@@ -124,9 +126,7 @@ function AddPool({ onClose }: { readonly onClose: () => void }) {
   return (
     <Confirm title="Add pool" action="Add" onClose={onClose} onConfirm={add}>
       <TextField label="Name" name="name" value={name} />
-      <TextField
-        label="Node"
-        name="node"
+      <NodeField
         value={node}
         hint="The owner of this node must first define the pool there, with muster pools add."
       />

@@ -5,7 +5,7 @@ import { type UpgradeOutcome, upgradeNodes } from '../../../src/client/rolling-u
 import { forwardRequest, request } from '../../api/api.ts';
 import { Confirm, Dialog } from '../../components/dialog.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { sanitise } from '../../model/format.ts';
+import { escapeInvisible, sanitise } from '../../model/format.ts';
 
 /** Fetches every page of the node list. */
 async function allNodes(): Promise<readonly NodeView[]> {
@@ -31,7 +31,7 @@ export function UpgradeNodes({ onClose }: { readonly onClose: () => void }) {
             { title: 'Node', cell: ({ name }) => sanitise(name) },
             { title: 'Result', cell: ({ result }) => result },
             { title: 'Version', cell: ({ version }) => sanitise(version ?? '–') },
-            { title: 'Reason', cell: ({ reason }) => sanitise(reason ?? '') },
+            { title: 'Reason', cell: ({ reason }) => escapeInvisible(reason ?? '') },
           ]}
           empty={<p class="muted">No nodes.</p>}
         />

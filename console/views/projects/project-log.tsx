@@ -5,7 +5,7 @@ import type { ProjectView } from '../../../src/client/client.ts';
 import { followLog } from '../../api/follow-stream.ts';
 import { LogView, useRedraw } from '../../components/log-view.tsx';
 import { Verdict } from '../../components/state.tsx';
-import { sanitise } from '../../model/format.ts';
+import { escapeInvisible, sanitise } from '../../model/format.ts';
 import { type LogSource, MergedLog } from '../../model/merged-log.ts';
 
 /** Each replica takes one of the streams of the browser's HTTP/2 connection. */
@@ -37,7 +37,7 @@ export function ProjectLog({ project }: { readonly project: ProjectView }) {
   if (lines.length === 0 && reasons[0] && reasons.every(Boolean))
     return (
       <p class="notice danger-edge" role="alert">
-        The log cannot be read: {sanitise(reasons[0])}
+        The log cannot be read: {escapeInvisible(reasons[0])}
       </p>
     );
   return (

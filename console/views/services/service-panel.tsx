@@ -52,7 +52,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
   return (
     <Panel title={service.name} subtitle={<State state={state} />}>
       {reason === null || service.problems.length > 0 ? null : (
-        <p class="muted">{sanitise(reason)}</p>
+        <p class="muted">{escapeInvisible(reason)}</p>
       )}
       <ServiceProblems service={service} />
       <CurrentOperations name={service.name} services={[service]} />
@@ -64,7 +64,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
       <ServiceActions service={service} onChanged={refresh} />
       {failure === null ? null : (
         <div class="notice">
-          Version {failure.version} failed and was rolled back: {sanitise(failure.reason)}
+          Version {failure.version} failed and was rolled back: {escapeInvisible(failure.reason)}
         </div>
       )}
       <PropertyList
@@ -181,7 +181,7 @@ function Replicas({ tasks, hasShell }: { readonly tasks: Replicas; readonly hasS
         { title: 'Node', cell: ({ node }) => sanitise(node ?? '–') },
         { title: 'Version', cell: (row) => row.version },
         { title: 'Restarts', cell: ({ restarts }) => restarts },
-        { title: 'Reason', cell: (row) => sanitise(row.reason ?? '') },
+        { title: 'Reason', cell: (row) => escapeInvisible(row.reason ?? '') },
       ]}
       actions={({ id, state }) =>
         state === 'running' &&

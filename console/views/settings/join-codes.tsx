@@ -7,7 +7,7 @@ import { useEndpoint } from '../../api/live.ts';
 import { QrCode } from '../../components/copy.tsx';
 import { Confirm, Dialog, DialogButton } from '../../components/dialog.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
-import { SelectField } from '../../components/form.tsx';
+import { SelectField, TextField } from '../../components/form.tsx';
 import { JoinCommands } from '../nodes/invite.tsx';
 import { ModeField, managedAdmission } from '../nodes/node-trust.tsx';
 import { InvitationTable } from './invitations.tsx';
@@ -51,6 +51,7 @@ function NewJoinCode({ onClose }: { readonly onClose: () => void }) {
   const lifetime = useSignal<(typeof lifetimes)[number][0]>('10');
   const kind = useSignal<(typeof kinds)[number][0]>('both');
   const admission = useSignal(managedAdmission);
+  const name = useSignal('');
   const created = useSignal<JoinCodeView | null>(null);
   if (created.value !== null) {
     return (
@@ -72,12 +73,14 @@ function NewJoinCode({ onClose }: { readonly onClose: () => void }) {
           ttl_ms: Number(lifetime.value) * 60_000,
           roles: rolesOf[kind.value],
           ...admission.value,
+          ...(admission.value.lent && { name: name.value.trim() }),
         };
         created.value = await request('POST /join/codes', input);
       }}
     >
       <SelectField label="Node roles" value={kind} options={kinds} />
       <ModeField admission={admission} />
+      {admission.value.lent && <TextField label="Node name" name="name" value={name} />}
       <SelectField label="Valid for" value={lifetime} options={lifetimes} />
     </Confirm>
   );

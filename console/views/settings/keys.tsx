@@ -214,7 +214,7 @@ function Scopes({ selected }: { readonly selected: Signal<readonly Scope[]> }) {
           key={scope}
           label={
             <>
-              {scope} <span class="muted">{scopeTexts[scope]}</span>
+              {scope} <span class="muted">({scopeTexts[scope]})</span>
             </>
           }
           isOn={selected.value.includes(scope)}

@@ -291,7 +291,7 @@ function Failures({
               <b>{count(total)} ×</b>
               <div>
                 {isIdentical ? '' : 'similar failures, for example: '}
-                {sanitise(reason)}
+                {escapeInvisible(reason)}
                 {lastError !== null && (
                   <>
                     : <code>{escapeInvisible(lastError)}</code>

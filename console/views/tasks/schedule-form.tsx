@@ -12,7 +12,7 @@ import { bindField, Checkbox, Form, SelectField, TextField } from '../../compone
 import { OutdatedDraft } from '../../components/outdated-draft.tsx';
 import { isSame } from '../../model/drafts.ts';
 import { sanitise } from '../../model/format.ts';
-import { emptyForm, formOf, specOf, type TaskForm } from '../../model/task-form.ts';
+import { editedSpec, emptyForm, formOf, specOf, type TaskForm } from '../../model/task-form.ts';
 import { ConfirmLosses } from '../services/changes.tsx';
 
 const daily = '0 3 * * *';
@@ -60,6 +60,9 @@ async function scheduleSpecOf(form: TaskForm, service: ProjectService | undefine
 
 type Definition = OutputOf<'GET /schedules/definitions'>[number];
 
+// The two types differ only in being readonly.
+const specIn = ({ spec }: Definition) => spec as TaskSpec;
+
 interface Closable {
   readonly onClose: () => void;
 }
@@ -69,8 +72,7 @@ function valuesOf(definition?: Definition) {
   const { cron = daily, zone = Intl.DateTimeFormat().resolvedOptions().timeZone } =
     definition ?? {};
   return {
-    // The two types differ only in being readonly.
-    ...(definition ? formOf(definition.spec as TaskSpec) : emptyForm),
+    ...(definition ? formOf(specIn(definition)) : emptyForm),
     service: '',
     frequency: frequencies.some(([known]) => known === cron) ? cron : '',
     cron,
@@ -120,7 +122,7 @@ function ScheduleForm({ definition, onClose }: Closable & { readonly definition?
     const schedule = {
       ...kept,
       spec: definition
-        ? unwrapForm(specOf(form.value)).spec
+        ? unwrapForm(editedSpec(specIn(definition), form.value)).spec
         : await scheduleSpecOf(form.value, service),
       cron: frequency || cron.trim(),
       zone: zone.trim(),

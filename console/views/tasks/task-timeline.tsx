@@ -4,7 +4,7 @@ import { useEndpoint } from '../../api/live.ts';
 import { Chart, chartUnits } from '../../components/chart.tsx';
 import { LoadingOrError } from '../../components/feedback.tsx';
 import { State, shownState } from '../../components/state.tsx';
-import { duration, sanitise, timestamp } from '../../model/format.ts';
+import { duration, escapeInvisible, sanitise, timestamp } from '../../model/format.ts';
 import './task-insights.css';
 
 export function TaskTimeline({ task }: { readonly task: TaskView }) {
@@ -31,7 +31,7 @@ export function TaskTimeline({ task }: { readonly task: TaskView }) {
             attempt.started_at && timestamp(attempt.started_at, nowMs),
             `waited ${duration(Math.max(0, startMs - readyMs))}`,
             hasStarted && `ran for ${duration(Math.max(0, endMs - startMs))}`,
-            attempt.reason && sanitise(attempt.reason),
+            attempt.reason && escapeInvisible(attempt.reason),
           ];
           return (
             <li key={attempt.attempt}>

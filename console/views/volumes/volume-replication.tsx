@@ -20,6 +20,7 @@ import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { itemsOf } from '../../model/backup-form.ts';
 import { sanitise } from '../../model/format.ts';
+import { NodeField } from '../nodes/node-field.tsx';
 
 type Replication = NonNullable<VolumeView['replication']>;
 
@@ -123,7 +124,7 @@ function Replicate({ replication, onClose }: Partial<DialogProps> & Pick<DialogP
         value={name}
         hint="All data of its project is copied at one instant."
       />
-      <TextField label="Node for the copy" name="to" value={to} />
+      <NodeField label="Node for the copy" name="to" value={to} />
       <TextField
         label="Interval"
         name="every_ms"

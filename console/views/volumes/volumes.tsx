@@ -187,13 +187,7 @@ function Import({ onClose }: { readonly onClose: () => void }) {
       onConfirm={send}
     >
       <TextField label="Name" name="id" value={name} />
-      <TextField
-        label="Node"
-        name="node"
-        value={node}
-        required={false}
-        hint="Optional if the cluster has one worker."
-      />
+      <NodeField value={node} required={false} hint="Optional if the cluster has one worker." />
       <Field label="Archive" hint="An uncompressed tar archive.">
         {(control) => (
           <input

@@ -20,7 +20,7 @@ function callerOf(key: string) {
     const [method = '', path] = route.split(' ');
     const response = await client.call(method, `/api/v1/${path}`, { key, json });
     assert.equal(response.status, status, `${route}: ${response.text}`);
-    return response.json.data;
+    return status < 400 ? response.json.data : Object(response.json);
   };
 }
 
@@ -163,7 +163,8 @@ test('a service grant never allows changing the spec', async () => {
   await bob(403, 'POST tasks', linking);
   await grantToBob('service', 'web');
   const linked: { id: string } = await bob(201, 'POST tasks', linking);
-  await bob(403, 'POST services/web/stop', {});
+  const refusal = await bob(403, 'POST services/web/stop', {});
+  assert.match(JSON.stringify(refusal), /a write grant/);
   await grantToBob('service', 'web', 'write');
   for (const action of ['stop', 'start', 'restart'])
     await bob(200, `POST services/web/${action}`, {});

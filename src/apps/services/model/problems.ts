@@ -144,7 +144,7 @@ export function unschedulable(taskId: string, message: string): Problem {
     values: { task_id: taskId },
     message,
     summary: 'no node can run it now',
-    remedy: `free or add a node that fits; for the reason of each node, see: muster why ${taskId}`,
+    remedy: `give a node what the replica lacks, or add a node that fits; for the reason of each node, see: muster why ${taskId}`,
     isFatal: false,
   };
 }

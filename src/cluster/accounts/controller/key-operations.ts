@@ -43,8 +43,10 @@ export function keyOperations({
       const { record, key } = await keys.create(newKey, commit);
       return { ...keyView(record), key };
     },
-    setLimits: async ({ id, requests_per_minute: perMinute }, { commit }) =>
-      keyView(await keys.setRateLimit(id, perMinute, commit)),
+    setLimits: async ({ id, requests_per_minute: perMinute }, { commit }) => {
+      const audited = commit.withAuditFields({ subject: keys.get(id).name });
+      return keyView(await keys.setRateLimit(id, perMinute, audited));
+    },
     previewRemoval: ({ id }) => removals.preview([keyTarget(keys.get(id))]),
     /**
      * Revokes a key and all credentials that were created with it. Rejects with CONFLICT if the

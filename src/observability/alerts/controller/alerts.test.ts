@@ -182,6 +182,20 @@ test('an alert sends one notification when it fires and one when it resolves', a
   );
 });
 
+test('an alert keeps its text if the returning node is suspect for a moment', async (t) => {
+  const it = await world(t);
+  const alerts = await it.start();
+  it.nodes = [offline()];
+  await advance(it, alerts, 1000);
+  await advance(it, alerts, 6 * minuteMs);
+  for (const state of ['suspect', 'online'] as const) {
+    it.nodes = [{ ...machine('nas'), state }];
+    await advance(it, alerts, 1000);
+  }
+  assert.deepEqual(it.listener.lines, ['node_offline firing', 'node_offline resolved']);
+  assert.doesNotMatch(JSON.stringify(it.listener.messages), /suspect/);
+});
+
 test('a restart while an alert is firing neither repeats nor loses notifications', async (t) => {
   const it = await world(t);
   const first = await it.start();
