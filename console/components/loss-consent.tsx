@@ -9,10 +9,10 @@ export function useLossConsent(subject: string) {
   const reported = useSignal<string | null>(null);
   const confirmed = useSignal<string | null>(null);
   async function send<Result>(
-    request: (consent: { readonly confirm_losses: boolean }) => Promise<Result>,
+    request: (consent: { readonly accept_loss: boolean }) => Promise<Result>,
   ): Promise<Result> {
     try {
-      return await request({ confirm_losses: confirmed.value === subject });
+      return await request({ accept_loss: confirmed.value === subject });
     } catch (thrown) {
       const { reasonCode, message, details } = toApiError(thrown);
       if (reasonCode !== 'unconfirmed_loss') throw thrown;

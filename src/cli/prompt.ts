@@ -59,7 +59,7 @@ export async function requireConfirmation(cli: Cli, why: string): Promise<boolea
 export async function confirmingLosses<Result>(
   cli: Cli,
   { yes }: { readonly yes?: boolean },
-  send: (consent: { readonly confirm_losses?: true }) => Promise<Result>,
+  send: (consent: { readonly accept_loss?: true }) => Promise<Result>,
 ): Promise<Result | null> {
   try {
     return await send({});
@@ -67,7 +67,7 @@ export async function confirmingLosses<Result>(
     if (toMusterError(error).reason?.code !== 'unconfirmed_loss') throw error;
     await cli.err.write(`muster: ${printable(errorText(error))}\n`);
     if (!yes && !(await requireConfirmation(cli, 'this change needs confirmation'))) return null;
-    return await send({ confirm_losses: true });
+    return await send({ accept_loss: true });
   }
 }
 

@@ -1,7 +1,9 @@
 /** The dialogs that set up, change and start the backup of an application. */
+
 import { type Signal, useSignal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { retentionRules } from '../../../src/apps/backups/model/retention.ts';
+import { retentionLossId } from '../../../src/domain/changes/losses.ts';
 import { request, toApiError } from '../../api/api.ts';
 import {
   type Backup,
@@ -135,7 +137,12 @@ function Settings({
     if (added.value !== null) await withdrawBackup(id, added.value);
     const started = await loss.send((consent) =>
       send((options) =>
-        request('POST /applications/:id/backup', { ...settings, ...options, ...consent }),
+        request('POST /applications/:id/backup', {
+          ...settings,
+          ...options,
+          ...consent,
+          ...(consent.accept_loss && { loss_id: retentionLossId }),
+        }),
       ),
     );
     if (isNew) added.value = to;

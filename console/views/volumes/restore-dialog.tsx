@@ -198,7 +198,7 @@ const textOptions = [
 
 const switches = [
   ['skip_live', 'Keep the present data that was copied live'],
-  ['confirm_losses', 'Drop settings that the backup lacks'],
+  ['accept_loss', 'Drop settings that the backup lacks'],
   ['skip_backup', 'Take no snapshot before an image changes'],
 ] as const;
 
@@ -218,7 +218,7 @@ function Restore({
   });
   const flags = useSignal({
     skip_live: origin.skip_live ?? false,
-    confirm_losses: false,
+    accept_loss: false,
     skip_backup: false,
   });
   const access = useSignal<readonly AccessItem[]>([]);

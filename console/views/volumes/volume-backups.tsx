@@ -173,7 +173,7 @@ function NodeRepositories({ onClose }: { readonly onClose: () => void }) {
   const load = (signal: AbortSignal) => request('GET /backup-repositories', {}, { signal });
   const { data, error, refresh } = useLive('repositories', load, repositoriesRefreshMs);
   const remove = (id: string) =>
-    request('DELETE /backup-repositories/:id', { id, confirm_losses: true }).then(refresh);
+    request('DELETE /backup-repositories/:id', { id, accept_loss: true }).then(refresh);
   return (
     <Dialog title="Repositories on nodes" onClose={onClose}>
       {data.value === null ? (

@@ -1,7 +1,7 @@
 /** API schema and endpoints for the backups of projects, services and volumes. */
 
 import { Allow } from '../../domain/changes/allow.ts';
-import { ConfirmLosses } from '../../domain/changes/losses.ts';
+import { AcceptLoss } from '../../domain/changes/losses.ts';
 import { SecretName, VolumeName } from '../../domain/tasks/spec.ts';
 import { SnapshotOccasion } from '../../execution/volumes/model/jobs.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
@@ -179,15 +179,17 @@ const BackupRequest = Type.Object({
     schedule: nullable(textField('cron expression; null ends the schedule', 256)),
     accept_loss: Type.Boolean({
       description:
-        'accept the smaller data, lost snapshot or missing repository that has been reported; a further loss is reported again',
+        'accept that shorter retention deletes snapshots, and the smaller data, lost snapshot or missing repository that has been reported; a further loss is reported again',
     }),
-    loss_id: textField('`accept_loss` applies only if the backup still has this `loss_id`', 64),
+    loss_id: textField(
+      '`accept_loss` applies only if the backup still has this `loss_id`; with `retention`, only to the retention',
+      64,
+    ),
     create_only: Type.Boolean({ description: 'fail if the repository already has settings' }),
     origin_node_id: textField('the caller’s machine, which a `/DIRECTORY` could also mean', 256),
     default_time_zone: textField('time zone for a schedule that has none yet', 64),
     pre_command: nullable(textField('shell command to run before each backup; null removes it')),
   }),
-  confirm_losses: ConfirmLosses,
 });
 export type BackupRequest = Wire<typeof BackupRequest>;
 
@@ -207,7 +209,7 @@ const RestoreRequest = Type.Object({
       description: 'the directory for relative bind mounts; default: the original one',
     }),
     allow: Allow,
-    confirm_losses: Type.Boolean({
+    accept_loss: Type.Boolean({
       description: 'accept the losses in the plan of the deployment',
     }),
     paths: partsField('restore only these parts, or files or directories in them, and no settings'),
@@ -255,7 +257,7 @@ export const applicationBackups = defineEndpoints('services', {
     route: 'POST /applications/:id/backup-settings',
     summary: 'Replace the backup settings for one repository, without starting a backup',
     role: 'owner',
-    input: { id: ApplicationField, ...BackupSettings.properties, confirm_losses: ConfirmLosses },
+    input: { id: ApplicationField, ...BackupSettings.properties, accept_loss: AcceptLoss },
     output: refTo(Backup),
     audit: (request) => ({
       action: 'volume.backup.configure',
@@ -306,7 +308,7 @@ export const applicationBackups = defineEndpoints('services', {
     summary: 'Delete a repository in a node’s data directory, with all its snapshots',
     description: 'Fails while backup settings refer to it.',
     role: 'owner',
-    input: { id: textField('`NAME@NODE`', 512), confirm_losses: ConfirmLosses },
+    input: { id: textField('`NAME@NODE`', 512), accept_loss: AcceptLoss },
     output: Type.Object({}),
     audit: ({ id }) => ({ action: 'volume.repository.remove', subject: id }),
   }),

@@ -51,7 +51,7 @@ export function applicationBackupsModule({ store, cluster }: ControllerContext, 
         : plans.snapshots(caller, { id, ...source }));
     },
     repositories: (_request, { caller }) => nodeRepositories.list(caller),
-    async removeRepository({ id, confirm_losses: isConfirmed }, { caller }) {
+    async removeRepository({ id, accept_loss: isConfirmed }, { caller }) {
       await nodeRepositories.remove(caller, id, isConfirmed);
       return {};
     },

@@ -1,6 +1,6 @@
 /** API schema and endpoints for secrets. */
 
-import { ConfirmLosses } from '../../domain/changes/losses.ts';
+import { AcceptLoss } from '../../domain/changes/losses.ts';
 import { SecretName } from '../../domain/tasks/spec.ts';
 import { Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -39,7 +39,7 @@ export const secrets = defineEndpoints('services', {
     route: 'POST /secrets',
     summary: 'Create or replace a secret',
     description:
-      'Running tasks keep the old value, and new tasks get the new one. The value cannot be read back. Replacing a secret of a backup needs `confirm_losses`.',
+      'Running tasks keep the old value, and new tasks get the new one. The value cannot be read back. Replacing a secret of a backup needs `accept_loss`.',
     role: 'owner',
     input: {
       name: SecretName,
@@ -49,7 +49,7 @@ export const secrets = defineEndpoints('services', {
         pattern: '^[^\\u0000]*$',
       }),
       create_only: Type.Optional(Type.Boolean({ description: 'fail if the secret exists' })),
-      confirm_losses: ConfirmLosses,
+      accept_loss: AcceptLoss,
     },
     output: refTo(Secret),
     audit: ({ name: subject }) => ({ action: 'secret.set', subject }),

@@ -87,7 +87,7 @@ export function secretOperations(deps: {
         .toSorted((a, b) => compareNames(a.name, b.name))
         .map(view),
     set: async (
-      { name, value, create_only: isNew, confirm_losses: isConfirmed },
+      { name, value, create_only: isNew, accept_loss: isConfirmed },
       { caller, commit },
     ) => {
       const known = secrets.find(name);

@@ -204,7 +204,7 @@ export const backup: Kind<Documents['backup']> = {
     const plan = await planLocally(id, byRepository(desired), read, async () => {
       const saved = new Set<string>();
       for (const { settings, keepsFewer } of entries) {
-        const request = { id, ...settings, confirm_losses: keepsFewer };
+        const request = { id, ...settings, accept_loss: keepsFewer };
         saved.add(
           (
             await onceDataExists(() =>

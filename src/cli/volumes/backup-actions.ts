@@ -10,6 +10,7 @@ import {
   planLines,
 } from '../../apps/backups/model/restore-text.ts';
 import { describeItem, unapproved } from '../../domain/changes/allow.ts';
+import { retentionLossId } from '../../domain/changes/losses.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { definedFields } from '../../lib/pick.ts';
@@ -136,7 +137,7 @@ export async function backUpVolume(
         origin_node_id: originOf(cli),
         ...settings,
         ...(acceptLoss && { accept_loss: true }),
-        loss_id: flags.lossId,
+        loss_id: consent.accept_loss ? retentionLossId : flags.lossId,
         ...consent,
       }),
     );
@@ -316,7 +317,7 @@ export async function restoreVolume(
     allow,
     skip_live: flags.skipLive,
     node_directory: flags.nodeDirectory,
-    confirm_losses: yes,
+    accept_loss: yes,
     skip_backup: flags.skipBackup,
     ...repositoryFields(flags),
   });

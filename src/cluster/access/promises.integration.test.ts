@@ -107,7 +107,7 @@ const generators: Readonly<Record<string, (step: Step) => object>> = {
   }),
   'POST /grants/accept': grant,
   'POST /applications/{id}/backup': repository,
-  'POST /applications/{id}/restore': () => ({ confirm_losses: true }),
+  'POST /applications/{id}/restore': () => ({ accept_loss: true }),
 };
 
 /** Why the other changing endpoints that non-admins can call have no generator. */

@@ -2,17 +2,20 @@
 import { MusterError } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 
-export const ConfirmLosses = Type.Optional(
+export const AcceptLoss = Type.Optional(
   Type.Boolean({
     description: 'accept the loss that an error with the reason `unconfirmed_loss` describes',
   }),
 );
 
-/** A client shows this error, and repeats its request with `confirm_losses` if the user agrees. */
+/** The `loss_id` with which a backup accepts shorter retention, but no loss that an earlier backup found. */
+export const retentionLossId = 'retention';
+
+/** A client shows this error, and repeats its request with `accept_loss` if the user agrees. */
 export function unconfirmedLoss(message: string, details: string): MusterError {
   return new MusterError('CONFLICT', message, {
     reason: { code: 'unconfirmed_loss' },
     details,
-    suggestion: 'to accept that, repeat the request with confirm_losses',
+    suggestion: 'to accept that, repeat the request with accept_loss',
   });
 }

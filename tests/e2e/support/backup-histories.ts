@@ -160,7 +160,7 @@ export async function runHistory(
     async restore(options) {
       dropEmptyDirectories();
       try {
-        const request = { id, ...options, confirm_losses: true };
+        const request = { id, ...options, accept_loss: true };
         assert.equal(
           await errorOf(await client.request('POST /applications/:id/restore', request)),
           null,

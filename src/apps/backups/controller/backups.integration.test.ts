@@ -169,6 +169,18 @@ test('a shorter retention deletes nothing until it is confirmed, also after --of
   assert.equal(snapshotsIn('/old').length, 2, 'the snapshots of another cluster stay');
 });
 
+test('accepting a shorter retention does not accept a lost snapshot', async () => {
+  await deploy('gone');
+  for (let count = 0; count < 4; count++) await muster(`backup gone --to /gone ${noPeriods}`);
+  node.repositories.set('/gone', node.repositories.get('/gone')?.slice(0, -1) ?? []);
+  await muster('backup gone');
+  await muster('backup gone --keep-last 1', 2);
+  await muster('backup gone --keep-last 1 --yes');
+  assert.equal(statusOf('gone').state, 'degraded');
+  await muster('backup gone --accept-loss');
+  assert.equal(statusOf('gone').state, 'ok');
+});
+
 test('the pre-backup command survives a redeployment, and fails the backup if it cannot run', async () => {
   await deploy('db');
   await muster('backup db-data --to /db --pre-command pg_dump');
@@ -194,7 +206,7 @@ test('the secret of a backup cannot be removed, and is replaced only with confir
   assert.match(await muster('secrets remove VAULT', 1), /muster backup vault --off/);
   assert.deepEqual((await set('first')).json.data['used_by'], ['backup of vault']);
   assert.match((await set('second')).text, /unconfirmed_loss/);
-  assert.equal((await set('second', { confirm_losses: true })).status, 200);
+  assert.equal((await set('second', { accept_loss: true })).status, 200);
   await muster('backup vault --off');
   await muster('secrets remove VAULT');
 });
@@ -988,10 +1000,7 @@ test('a restore in place is confirmed, verified and committed before it deletes 
     assert.match((await post('applications/full/restore')).text, /needs 1 KiB/);
   }
   node.facts.set('full-data', { free_bytes: 10, can_snapshot: true });
-  assert.match(
-    (await post('applications/full/restore', { confirm_losses: true })).text,
-    /--in-place/,
-  );
+  assert.match((await post('applications/full/restore', { accept_loss: true })).text, /--in-place/);
   assert.match(
     await muster('restore full --in-place', 2),
     /has snapshots.*full-data-aside.*no undo exists/s,

@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { nextRun } from '../../../core/tasks/schedules/model.ts';
-import { unconfirmedLoss } from '../../../domain/changes/losses.ts';
+import { retentionLossId, unconfirmedLoss } from '../../../domain/changes/losses.ts';
 import { isInside } from '../../../domain/nodes/shares.ts';
 import type { SnapshotOccasion } from '../../../execution/volumes/model/jobs.ts';
 import { shellWords } from '../../../lib/command-text.ts';
@@ -263,16 +263,17 @@ export class VolumeBackups {
     const { operations, applications, access, store } = this.#deps;
     const {
       id: name,
-      confirm_losses: isConfirmed,
       create_only: isNew,
-      accept_loss: acceptsLoss = false,
+      accept_loss: isAccepted = false,
       loss_id: lossId,
       origin_node_id: originId,
       default_time_zone: zone = 'UTC',
       ...changes
     } = request;
-    if (lossId !== undefined && !acceptsLoss)
+    if (lossId !== undefined && !isAccepted)
       throw new MusterError('INVALID_ARGUMENT', '--loss-id requires --accept-loss');
+    const acceptsLoss = isAccepted && lossId !== retentionLossId;
+    const isConfirmed = isAccepted && (lossId ?? retentionLossId) === retentionLossId;
     const ref = this.#refOf(caller, name);
     const owned = this.subjects.ownerOf(ref);
     if (owned) access.require(caller, 'volume.manage', owned);
@@ -448,7 +449,7 @@ export class VolumeBackups {
 
   /** Starts no backup, which on a new cluster would make an empty volume the latest snapshot. */
   async configure(
-    { id: name, confirm_losses: isConfirmed, ...settings }: BackupRequest & BackupSettings,
+    { id: name, accept_loss: isConfirmed, ...settings }: BackupRequest & BackupSettings,
     caller: AuthenticatedCaller,
     commit: AuditedCommit,
   ): Promise<DataBackupView> {

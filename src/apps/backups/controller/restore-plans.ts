@@ -263,7 +263,7 @@ export class RestorePlans {
       isNodeChosen: request.node !== undefined,
       nodeDirectory: request.node_directory,
       allow: request.allow ?? [],
-      confirmsLosses: request.confirm_losses ?? false,
+      confirmsLosses: request.accept_loss ?? false,
     };
     const password = backup?.place.repository.password.name;
     const { deployer, notes } = await restoreOwner(this.#deps, {

@@ -18,7 +18,7 @@ export interface RestoreFields {
 const flags = new Map([
   ['paths', 'path'],
   ['node', 'on'],
-  ['confirm_losses', 'yes'],
+  ['accept_loss', 'yes'],
 ]);
 
 /** The command that sends a request, with all its fields. */
