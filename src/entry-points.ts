@@ -31,4 +31,5 @@ export const entryPoints = {
   __gpu: () => import('./execution/gpu/self-test.ts'),
   __slurm: () => import('./cli/slurm/program.ts'),
   __mpi: () => import('./cli/steps/mpi.ts'),
+  __batch: () => import('./cli/arrays/share/coordinator.ts'),
 };

@@ -50,6 +50,10 @@ export function elementsOf(form: TaskForm, original: Elements = {}): Parsed<Elem
   const lines = linesOf(form.values);
   const field = last > 1 ? 'array' : 'items';
   const isSingle = last === 1 && lines.length === 0;
+  if (form.directory.trim() !== '') {
+    if (isSingle) return { ok: true, value: null };
+    return invalid(field, 'each file in the directory gets one task; leave this field empty');
+  }
   if (form.nodes.trim() !== '') {
     if (isSingle) return { ok: true, value: {} };
     return invalid(field, 'a multi-node job runs one task on each node; leave this field empty');

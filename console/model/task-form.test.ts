@@ -155,3 +155,39 @@ test('container settings round-trip through the form', () => {
   assert.deepEqual([form.user, form.capAdd], ['1:2', 'NET_ADMIN SYS_TIME']);
   assert.deepEqual(specOf(form), { ok: true, spec });
 });
+
+test('a directory and a pattern make a batch in a share, which returns the files that it writes', () => {
+  const form = {
+    ...emptyForm,
+    command: 'gzip -k {}',
+    directory: 'logs/2026/',
+    pattern: '**/*.log',
+  };
+  assert.deepEqual(specOf(form), {
+    ok: true,
+    spec: {
+      command: ['sh', '-c', 'gzip -k {}'],
+      output_changes: true,
+      share_batch: { directory: 'logs/2026', lists: [{ words: ['**/*.log'] }], shell: true },
+    },
+  });
+  assert.deepEqual(elementsOf(form), { ok: true, value: null });
+  assert.equal(elementsOf({ ...form, values: 'a' }).ok, false);
+  assert.equal(specOf({ ...form, pattern: '' }).ok, false);
+  assert.equal(specOf({ ...form, command: 'gzip' }).ok, false);
+});
+
+test('an edit keeps the settings of a batch that have no field', () => {
+  const spec: TaskSpec = {
+    command: ['bash', '-c', 'convert {1} -resize {2}'],
+    output_changes: true,
+    share_batch: {
+      directory: 'photos',
+      destination: 'thumbs',
+      lists: [{ words: ['*.jpg', 'a b/*.png'] }, { words: ['25%', '50%'] }],
+      shell: true,
+      max_running: 2,
+    },
+  };
+  assert.deepEqual(specOf(formOf(spec)), { ok: true, spec });
+});

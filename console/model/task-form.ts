@@ -16,9 +16,10 @@ import { definedFields } from '../../src/lib/pick.ts';
 import { durationOf, numberOf, sizeOf, sizeUnits, timeUnits, withUnit } from './amounts.ts';
 import { type ContainerForm, containerFormOf, containerOptionsOf } from './container-form.ts';
 import { isSame } from './drafts.ts';
+import { type ShareBatchForm, shareBatchFormOf, withShareBatch } from './share-batch-form.ts';
 
 /** The form's raw values. */
-export interface TaskForm extends ContainerForm {
+export interface TaskForm extends ContainerForm, ShareBatchForm {
   readonly command: string;
   /** Run the command with `sh -c`, which enables pipes, variables and `&&`. */
   readonly isShell: boolean;
@@ -104,6 +105,7 @@ export const emptyForm: TaskForm = {
   allowUntrusted: false,
   waitsForNode: false,
   ...containerFormOf()[0],
+  ...shareBatchFormOf(),
   shouldNotify: false,
   variables: '',
   mounts: '',
@@ -226,37 +228,34 @@ export function specOf(form: TaskForm): SpecResult {
   };
   const name = form.name.trim();
   const node = form.node.trim();
-  return {
-    ok: true,
-    spec: {
-      ...form.extraSpec,
-      command: usesImageCommand ? [] : [...argv],
-      ...(image !== '' && { image }),
-      ...(name !== '' && { name }),
-      ...(Object.keys(resources).length > 0 && { resources }),
-      ...((node !== '' || form.extraSpec.requirements) && {
-        requirements: { ...form.extraSpec.requirements, ...(node !== '' && { node }) },
-      }),
-      ...(Object.keys(env).length > 0 && { env }),
-      ...(outputs.length > 0 && { outputs: [...outputs] }),
-      ...(checkpoint !== '' && {
-        checkpoint: {
-          path: checkpoint,
-          ...(checkpointInterval !== undefined && { interval_ms: checkpointInterval }),
-        },
-      }),
-      ...definedFields({
-        timeout_ms: timeout,
-        grace_ms: grace,
-        max_retries: retries,
-        verify,
-        nodes,
-        processes_per_node: processesPerNode,
-      }),
-      ...data.value,
-      ...optionsOf(form),
-    },
-  };
+  return withShareBatch(form, {
+    ...form.extraSpec,
+    command: usesImageCommand ? [] : [...argv],
+    ...(image !== '' && { image }),
+    ...(name !== '' && { name }),
+    ...(Object.keys(resources).length > 0 && { resources }),
+    ...((node !== '' || form.extraSpec.requirements) && {
+      requirements: { ...form.extraSpec.requirements, ...(node !== '' && { node }) },
+    }),
+    ...(Object.keys(env).length > 0 && { env }),
+    ...(outputs.length > 0 && { outputs: [...outputs] }),
+    ...(checkpoint !== '' && {
+      checkpoint: {
+        path: checkpoint,
+        ...(checkpointInterval !== undefined && { interval_ms: checkpointInterval }),
+      },
+    }),
+    ...definedFields({
+      timeout_ms: timeout,
+      grace_ms: grace,
+      max_retries: retries,
+      verify,
+      nodes,
+      processes_per_node: processesPerNode,
+    }),
+    ...data.value,
+    ...optionsOf(form),
+  });
 }
 
 /** The fields of the spec that come from check boxes and lists, and therefore cannot be invalid. */
@@ -323,6 +322,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     allow_untrusted: allowUntrusted = false,
     queue_if_unsatisfiable: waitsForNode = false,
     container,
+    share_batch: batch,
     notify = [],
     stdin: _stdin,
     start_at: _startAt,
@@ -368,6 +368,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     allowUntrusted,
     waitsForNode,
     ...containerForm,
+    ...shareBatchFormOf(batch),
     shouldNotify: channels.length < notify.length,
     variables: variables
       .filter(([, value]) => !value.includes('\n'))

@@ -5,7 +5,7 @@
  * downloads of the same output would then replace each other's incomplete file.
  */
 import { createHash, randomBytes } from 'node:crypto';
-import { readdir, rm } from 'node:fs/promises';
+import { lstat, readdir, rm } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path/posix';
 import { localPath } from '../lib/byte-names.ts';
@@ -40,8 +40,13 @@ export function isOwnFile(name: string): boolean {
 async function removeLeftovers(top: string, directory: string): Promise<void> {
   for (const name of await readdir(localPath(top, directory || '.'))) {
     const [, pid] = /^(\d+)-[0-9a-f]{16}\.tmp$/.exec(name.slice(prefix.length)) ?? [];
-    if (name.startsWith(prefix) && pid !== undefined && hasEnded(Number(pid)))
-      await rm(localPath(top, join(directory, name)), { force: true });
+    if (!name.startsWith(prefix) || pid === undefined) continue;
+    const path = localPath(top, join(directory, name));
+    // In a sandbox or container, an earlier process has had the same id as this one.
+    // oxlint-disable-next-line eslint/no-restricted-properties -- the file belongs to a process
+    const hasOwnId = Number(pid) === process.pid;
+    if (hasOwnId ? (await lstat(path)).ctimeMs < performance.timeOrigin : hasEnded(Number(pid)))
+      await rm(path, { force: true });
   }
 }
 

@@ -235,6 +235,13 @@ export const subprocesses = {
       'Passes the command of an MPI daemon from rank 0 to another rank, inside a job with `--mpi`',
     lifetime: 'The start of one job',
   },
+  __batch: {
+    title: 'Batch coordinator',
+    entry: 'src/cli/arrays/share/coordinator.ts',
+    user: 'caller',
+    purpose: 'Runs `muster map --share` in a sandbox on the node of the share',
+    lifetime: 'One batch',
+  },
 } as const satisfies Record<`__${string}`, SubprocessDeclaration>;
 
 export type Subprocess = keyof typeof subprocesses;

@@ -70,3 +70,24 @@ test('a submitter runs a sweep over a share, reruns its failed items and downloa
   assert.equal(await readFile(await (await saving).path(), 'utf8'), 'CONTENT OF B.TXT\n');
   assert.deepEqual(pageErrors, []);
 });
+
+test('the form submits a directory of a share and a pattern as a batch', async () => {
+  await muster.muster('shares', 'create', share, '--as', 'data', '--write');
+  await admin.goto(`${muster.origin}/tasks/new`);
+  await admin.getByLabel(/^Command/).fill('gzip -k {}');
+  await admin.getByText('One task for each file in a share').click();
+  await admin.getByLabel('Directory', { exact: true }).fill('data');
+  await admin.getByLabel('Pattern').fill('**/*.txt');
+  await admin.getByLabel('Skip the files whose results are up to date').check();
+  assert.deepEqual(await controlFindings(admin, 'form'), []);
+  await admin.getByRole('button', { name: 'Submit', exact: true }).click();
+  await admin.waitForURL(/\/tasks\/\w{20}/);
+  const [id = ''] = /\w{20}/.exec(admin.url()) ?? [];
+  const { spec } = JSON.parse(await muster.muster('tasks', 'show', id, '--format', 'json'));
+  assert.deepEqual(
+    [spec.share_batch, spec.reuse],
+    [{ directory: 'data', lists: [{ words: ['**/*.txt'] }], shell: true }, true],
+  );
+  await muster.muster('tasks', 'cancel', id);
+  assert.deepEqual(pageErrors, []);
+});

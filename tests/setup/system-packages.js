@@ -71,6 +71,7 @@ export const systemPackages = /** @type {const} */ ({
   'golang-go': 'go',
   grpcurl: 'grpcurl',
   haproxy: 'haproxy',
+  imagemagick: 'identify',
   iproute2: 'ip',
   iptables: 'iptables',
   jupyterlab: 'jupyter-lab',

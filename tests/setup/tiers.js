@@ -122,6 +122,7 @@ export const tiers = {
       'docker-registry',
       'garage',
       'grpcurl',
+      'imagemagick',
       'libmpich-dev',
       'libssl-dev',
       'linux-image-amd64',

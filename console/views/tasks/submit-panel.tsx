@@ -1,6 +1,7 @@
 /** The form that submits a task or a job array. */
 
 import type { ComponentChildren } from 'preact';
+import { useState } from 'preact/hooks';
 import { isArrayId } from '../../../src/lib/ids.ts';
 import { type Draft, draftOf } from '../../api/drafts.ts';
 import { identity, maySubmit } from '../../api/identity.ts';
@@ -180,6 +181,7 @@ function SubmitForm({ draft, original }: DraftProps & { readonly original: Origi
         />
         <Secrets value={field('secrets')} />
       </div>
+      <ShareDirectory draft={draft} />
       <datalist id="node-names">
         {nodes.map(({ id, name }) => (
           <option key={id}>{sanitise(name)}</option>
@@ -279,6 +281,56 @@ function SubmitForm({ draft, original }: DraftProps & { readonly original: Origi
       <ContainerSettings draft={draft} />
       <CopiedSettings draft={draft} />
     </Form>
+  );
+}
+
+/** The source of a sweep over the files in a share, whose results are saved there. */
+function ShareDirectory({ draft: { set, values } }: DraftProps) {
+  const shares = useEndpoint('GET /shares', {}, choicesPollMs).data.value ?? [];
+  const form = values.value;
+  const [hadDirectory] = useState(form.directory !== '');
+  const options = (isWritable: boolean) =>
+    [
+      ...new Set(
+        shares.flatMap((it) => (isWritable && !it.is_writable ? [] : (it.name ?? it.path))),
+      ),
+    ].map((share) => <option key={share} value={share} />);
+  return (
+    <details class="more" open={hadDirectory}>
+      <Summary>One task for each file in a share</Summary>
+      <datalist id="share-names">{options(false)}</datalist>
+      <datalist id="writable-share-names">{options(true)}</datalist>
+      <div class="grid">
+        <TextField
+          label="Directory"
+          name="directory"
+          value={bindField(values, 'directory')}
+          required={false}
+          list="share-names"
+          placeholder="e.g. photos/2026"
+        />
+        <TextField
+          label="Pattern"
+          name="words"
+          value={bindField(values, 'pattern')}
+          required={false}
+          placeholder="e.g. **/*.jpg"
+        />
+        <TextField
+          label="Directory for the results"
+          name="destination"
+          value={bindField(values, 'resultDirectory')}
+          required={false}
+          list="writable-share-names"
+          placeholder="the same"
+        />
+      </div>
+      <Checkbox
+        label="Skip the files whose results are up to date"
+        isOn={form.shouldReuse}
+        onChange={(shouldReuse) => set({ shouldReuse })}
+      />
+    </details>
   );
 }
 

@@ -195,6 +195,7 @@ test('a task waits while the serving node is disconnected', () => {
 
 function moduleOf(cluster: TestCluster, denial?: MusterError) {
   return sharesModule({
+    schedules: { all: [] },
     services: { all: [] },
     nodeDirectory: { list: () => [], addressOf: () => '10.0.0.1' },
     // The module passes on the response without reading it.

@@ -7,10 +7,13 @@ import {
   serversOf,
 } from '../../core/scheduler/placement/remote-mounts.ts';
 import type { DispatcherView } from '../../core/scheduler/view.ts';
+import type { Schedules } from '../../core/tasks/schedules/controller.ts';
 import { remoteAccessOf } from '../../domain/nodes/served-shares.ts';
 import type { Shares } from '../../domain/nodes/shares.ts';
 import type { AttemptReasonCode } from '../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
+import { taskSpecOf } from '../../domain/tasks/share-batch.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { ControllerModule } from '../../platform/controller.ts';
@@ -29,6 +32,7 @@ interface SharesDeps {
   readonly links: Pick<Links, 'request'>;
   readonly store: Pick<Store, 'task' | 'attempts'>;
   readonly services: Pick<Services, 'all'>;
+  readonly schedules: Pick<Schedules, 'all'>;
   tasks(this: void): DispatcherView;
   granted(this: void): Pick<GrantedAccess, 'hostPathRefusal' | 'shareUserOf'>;
 }
@@ -44,6 +48,7 @@ export function sharesModule({
   links,
   store,
   services,
+  schedules,
   tasks,
   granted,
 }: SharesDeps) {
@@ -155,6 +160,28 @@ export function sharesModule({
     });
   }
 
+  /** Describes the schedules and the running batches that need a share. */
+  function jobsUsing(nodeId: string, path: string): readonly string[] {
+    if (tasks().node(nodeId)?.isUntrusted !== false) return [];
+    const needsIt = (spec: TaskSpec) =>
+      [...hostMountsOf(spec), ...hostMountsOf(taskSpecOf(spec))].some(
+        ({ source, project }) => !project && needsShare(sharesOf(nodeId), path, source, true),
+      );
+    const saved = schedules.all.filter(({ spec }) => needsIt(spec));
+    const running = [...tasks().activeTasks()].filter(
+      ({ spec, group }) => spec.coordinates && group === null && needsIt(spec),
+    );
+    return [
+      ...saved.map(({ id, spec }) => `schedule ${spec.name ?? id}, which uses ${path}`),
+      ...running.map(({ id, spec }) => `batch ${spec.name ?? id}, which uses ${path}`),
+    ];
+  }
+
+  const workUsing = (nodeId: string, path: string) => [
+    ...servicesMounting(nodeId, path),
+    ...jobsUsing(nodeId, path),
+  ];
+
   const module: ControllerModule = {
     dependants: {
       node({ id }) {
@@ -172,11 +199,11 @@ export function sharesModule({
           ...dependantsOf(
             'stops',
             'work',
-            directories.flatMap((path) => servicesMounting(id, path)),
+            directories.flatMap((path) => workUsing(id, path)),
           ),
         ];
       },
-      share: ({ id, name: path }) => dependantsOf('stops', 'work', servicesMounting(id, path)),
+      share: ({ id, name: path }) => dependantsOf('stops', 'work', workUsing(id, path)),
     },
     addEndpoints: (handlers) =>
       handlers.add(endpoints, {

@@ -1,6 +1,7 @@
 /** Gives a Slurm job its account, its commands and its token, and writes the reason when it is stopped. */
+
+import { accessOf } from '../../core/worker/node/attempt-access.ts';
 import type { AttemptHook } from '../../core/worker/node/attempt-hook.ts';
-import { httpsAddressesOf } from '../../domain/cluster/controller-set.ts';
 import { hasRole } from '../../domain/roles.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { Driver } from '../../execution/ports.ts';
@@ -8,7 +9,7 @@ import { compactScript } from '../../lib/command-text.ts';
 import { printable } from '../../lib/printable.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { definedVariables } from './model/allocation.ts';
-import { causeText, enterTimeoutMs, type JobAccess, tokenMessage } from './model/job.ts';
+import { causeText, enterTimeoutMs } from './model/job.ts';
 import { stepOptionVariables } from './model/options.ts';
 import apptainerScript from './scripts/apptainer.sh' with { type: 'text' };
 import jobScript from './scripts/job.sh' with { type: 'text' };
@@ -37,18 +38,6 @@ export function slurmHook(
   context: Pick<NodeContext, 'identity' | 'membership'>,
   { driver, machineMode }: Deps,
 ): AttemptHook {
-  function accessOf({ taskId, attempt }: Assignment): JobAccess {
-    const membership = context.membership();
-    const signature = context.identity.sign(tokenMessage(membership.cluster.id, taskId, attempt));
-    return {
-      servers: membership.controllers
-        .flatMap(({ node_id: id }) => httpsAddressesOf(membership, id))
-        .map((address) => `https://${address}`),
-      ca: membership.ca_pem,
-      token: `mj1.${taskId}.${attempt}.${Buffer.from(signature).toString('hex')}`,
-    };
-  }
-
   return {
     name: 'slurm',
     async prepare({ assignment }) {
@@ -61,7 +50,7 @@ export function slurmHook(
         hasProgram: true,
         env: definedVariables({
           ...jobScripts,
-          MUSTER_SLURM_API: isManaged ? JSON.stringify(accessOf(assignment)) : undefined,
+          MUSTER_SLURM_API: isManaged ? JSON.stringify(accessOf(context, assignment)) : undefined,
           MUSTER_SLURM_INTERRUPTION: interruption && printable(interruption),
           MUSTER_SLURM_RANK: rendezvous?.rank ?? 0,
           MUSTER_SLURM_NODES: rendezvous?.names.join(),

@@ -5,8 +5,8 @@ import { until } from '../../../tests/support/until.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { forServices, registration, TestWorker } from '../../daemon/testing/worker.ts';
 import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
+import { tokenMessage } from '../../domain/tasks/attempt-token.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
-import { tokenMessage } from './model/job.ts';
 
 const { cluster, client } = await startCluster();
 const node = await cluster.join('nas');

@@ -45,6 +45,14 @@ export interface ArrayFetchOptions {
   /** With it, the results are recorded for `--reuse`. */
   readonly plan?: BatchPlan | undefined;
   readonly skipped?: SkippedItems | undefined;
+  readonly observer?: DownloadObserver;
+}
+
+export interface DownloadObserver {
+  /** Called before any file of these results is saved. */
+  expect(results: readonly JobArrayResultView[]): void;
+  /** @param saved Undefined if some of the files are missing. */
+  add(result: JobArrayResultView, saved: Delivered | undefined): void;
 }
 
 export class ArrayDownload {
@@ -94,6 +102,7 @@ export class ArrayDownload {
 
   /** Announces the results that will be added next, so that their files are downloaded concurrently. */
   expect(results: readonly JobArrayResultView[]): void {
+    this.#options.observer?.expect(results);
     const expected = results.flatMap((result) => {
       const { task, files: included = [] } = result;
       return expectedOutputs(task, this.#selectionOf(result))
@@ -125,6 +134,7 @@ export class ArrayDownload {
     const stored = await this.#reporting(task, array, signal, () =>
       this.#fetchStored(result, place),
     );
+    this.#options.observer?.add(result, stored);
     const paths = new Set(task.outputs.map(({ path }) => path));
     const except = (path: string) => paths.has(path);
     const retained =

@@ -1,6 +1,6 @@
 /** Submits the items of `muster map` with their files, except those that `--reuse` skips. */
 import type { RecordEntry } from '../../client/delivery/batch-record.ts';
-import { scanDirectory } from '../../client/sync/scan.ts';
+import { type ScannedDirectory, scanDirectory } from '../../client/sync/scan.ts';
 import {
   type Element,
   fillPath,
@@ -26,7 +26,7 @@ import { impliedFilesOf, prepareSpec, withInputs } from '../tasks/prepare-spec.t
 import { commandsOf, commandsOfScript, type SimpleCommand } from '../tasks/shell-commands.ts';
 import { type RunOptions, returnedPatterns } from '../tasks/spec.ts';
 import { submit } from './actions.ts';
-import { itemSources, localFilesOf } from './item-files.ts';
+import { type ItemSource, itemSources, localFilesOf } from './item-files.ts';
 import type { BatchPlan } from './reuse/batch-plan.ts';
 import { SkippedItems } from './reuse/skipped-items.ts';
 import { syncedTreeOf } from './reuse/synced-tree.ts';
@@ -49,10 +49,17 @@ export interface Batch {
 
 /** Resolves with the exit code. */
 export async function runBatch(cli: Cli, batch: Batch, given: RunOptions): Promise<number> {
-  const { call, isShell, tagOf } = batch;
-  const startedAtMs = Date.now();
   const common = await prepareCommon(cli, batch, given);
-  const { spec, sourcesOf, scanned, scripts } = common;
+  const planned = await planBatch(cli, batch, common, given);
+  if (planned.due.length === 0) return 0;
+  const { selection, ...files } = await planned.upload(planned.due);
+  return await submit(cli, selection, given, { tagOf: batch.tagOf, call: batch.call, ...files });
+}
+
+/** Finds the items that must run, and prints the output of the others. */
+export async function planBatch(cli: Cli, batch: Batch, common: Common, given: RunOptions) {
+  const { call, isShell, tagOf } = batch;
+  const { spec, sourcesOf, scanned, scripts, startedAtMs } = common;
   const recipe = spec.outputs && recipeOf(spec, common.templates);
   const earlier = recipe
     ? new EarlierResults(given.outputDir ?? '.', recipe, await currentPackages(cli, spec))
@@ -78,50 +85,66 @@ export async function runBatch(cli: Cli, batch: Batch, given: RunOptions): Promi
   if (skipped) await earlier?.record.append(earlier.refreshed);
   const due = skipped ? call.elements.filter(({ index }) => !current.has(index)) : call.elements;
   if (!given.detach && (due.length === 0 || !given.keepOrder)) await skipped?.printBefore(Infinity);
-  if (due.length === 0) return 0;
 
   const hasOwnResults = (directory: string) =>
     earlier?.paths.values().some((path) => path.startsWith(`${directory}/`)) ?? false;
-  const directories = await directoriesOf(common, due, given, hasOwnResults);
-  const whole = withInputs(spec, directoryEntries(directories.common, spec));
-  const list = await DueItems.survey(
-    cli,
-    whole.inputs ?? [],
-    due.length,
-    due.values().map((element, at) => ({
-      ...element,
-      sources: sourcesOf(element),
-      directories: directories.ofItems[at] ?? [],
-    })),
-  );
-  const page = await firstPageOf(await cli.client(), list, given.detach === true);
-  const { items, inputs } = await uploadPage(cli, list, page, { isRecorded: Boolean(plan) });
-  const selection = {
-    spec: whole,
-    items,
-    shell: isShell,
-    ...(items.length < due.length && { item_count: due.length }),
-    ...(due.length < call.elements.length && { item_indexes: due.map(({ index }) => index) }),
-  };
-  return await submit(cli, selection, given, {
-    tagOf,
-    call,
-    list,
-    ...(plan && { plan: { ...plan, inputs } satisfies BatchPlan }),
-    ...(skipped && { skipped }),
-  });
+  /** Uploads the first files of the chosen items, and resolves with what their job array needs. */
+  async function upload(chosen: readonly Element[]) {
+    const directories = await directoriesOf(common, chosen, given, hasOwnResults);
+    const whole = withInputs(spec, directoryEntries(directories.common, spec));
+    const list = await DueItems.survey(
+      cli,
+      whole.inputs ?? [],
+      chosen.length,
+      chosen.values().map((element, at) => ({
+        ...element,
+        sources: sourcesOf(element),
+        directories: directories.ofItems[at] ?? [],
+      })),
+    );
+    const page = await firstPageOf(await cli.client(), list, given.detach === true);
+    const { items, inputs } = await uploadPage(cli, list, page, { isRecorded: Boolean(plan) });
+    const selection = {
+      spec: whole,
+      items,
+      shell: isShell,
+      ...(items.length < chosen.length && { item_count: chosen.length }),
+      ...(chosen.some(({ index }, at) => index !== at + 1) && {
+        item_indexes: chosen.map(({ index }) => index),
+      }),
+    };
+    return {
+      selection,
+      list,
+      ...(plan && { plan: { ...plan, inputs } satisfies BatchPlan }),
+      ...(skipped && { skipped }),
+    };
+  }
+  return { due, upload };
 }
 
-interface Common {
+/** What all items share. */
+export interface Common {
   readonly spec: TaskSpec;
   readonly commands: readonly SimpleCommand[];
   /** The command line, and the texts of the local scripts that it runs. */
   readonly script: string;
   readonly scripts: Words;
+  /** The `--input` flags with placeholders. */
+  readonly templates: Words;
+  /** The synced directory, and a time before its scan. */
+  readonly scanned: ScannedDirectory | undefined;
+  readonly startedAtMs: number;
+  sourcesOf(this: void, element: Element): readonly ItemSource[];
 }
 
 /** Uploads what all items share. */
-async function prepareCommon(cli: Cli, { command, isShell, call }: Batch, given: RunOptions) {
+async function prepareCommon(
+  cli: Cli,
+  { command, isShell, call }: Batch,
+  given: RunOptions,
+): Promise<Common> {
+  const startedAtMs = Date.now();
   const { input = [] } = given;
   const isLocal = cli.remoteCaller === null;
   const templates: string[] = [];
@@ -146,6 +169,7 @@ async function prepareCommon(cli: Cli, { command, isShell, call }: Batch, given:
     scripts: localPrograms(commands).map(scriptTextOf),
     templates,
     scanned,
+    startedAtMs,
     sourcesOf: isLocal ? itemSources({ templates, options, synced: scanned, isCode }) : () => [],
   };
 }

@@ -10,6 +10,7 @@ import {
   defineOutcome,
   definePlacementFlags,
   defineResources,
+  defineTimes,
 } from '../tasks/run-commands.ts';
 
 /** Defines `map` and `arrays`. */
@@ -32,6 +33,10 @@ export function define(program: MusterCommand, run: Run): void {
       [
         'muster map --reuse --packages lame ./encode.sh {} ::: flac/*.flac',
         'install a program, and run only the new items',
+      ],
+      [
+        "muster map --share photos --reuse --every @daily ./thumb.sh {} ::: '**/*.jpg'",
+        'process the new files of a share every night',
       ],
       ['muster map -j 4 --keep-order ./check < hosts.txt', 'four at a time, output in order'],
       ['muster map < commands.txt', 'run each line as a command'],
@@ -70,6 +75,17 @@ export function define(program: MusterCommand, run: Run): void {
         'dryRun',
       ]),
     )
+    .optionsGroup('Batches in a share:')
+    .addOption(
+      new Option(
+        '--share <name[/path]>',
+        'run the batch in this shared directory, and expand quoted patterns there',
+      ).conflicts(['array', 'argFile', 'header']),
+    )
+    .option(
+      '--output-share <name[/path]>',
+      'with --share: save the results in this shared directory',
+    )
     .optionsGroup('Command:')
     .addOption(
       choiceOption(
@@ -90,8 +106,12 @@ export function define(program: MusterCommand, run: Run): void {
   defineResources(map);
   defineInputs(map);
   defineOutcome(map);
+  defineTimes(map);
+  map
+    .option('--plan <id>', 'with --every: fail unless the plan is the one that --dry-run printed')
+    .option('-y, --yes', 'with --every: confirm what the replaced schedule drops');
   map.withCommonFlags(`--arg-file --csv --header --tag --dry-run --max-running --keep-order --node --cpus
-    --memory --gpus --env --sync --packages --input --output --retries --name --detach --reuse`);
+    --memory --gpus --env --sync --packages --input --output --retries --name --detach --reuse --share --every`);
   map.remoteAction(
     run(async () => (await import('./map.ts')).map),
     '--arg-file',

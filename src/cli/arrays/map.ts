@@ -23,11 +23,12 @@ import { runJobArray } from './actions.ts';
 import { runBatch } from './batch.ts';
 import { withPositions } from './column-names.ts';
 import { type ListOptions, readTable, splitArguments } from './lists.ts';
+import type { ShareOptions } from './share/submit.ts';
 import { usedExports, withFunctions } from './shell-exports.ts';
 
 type Words = readonly string[];
 
-interface MapOptions extends Omit<RunOptions, 'tag'>, ListOptions {
+interface MapOptions extends Omit<RunOptions, 'tag'>, ListOptions, ShareOptions {
   readonly tag?: boolean;
   readonly quote?: boolean;
   readonly shell?: string;
@@ -41,6 +42,7 @@ export async function map(cli: Cli, words: Words, given: MapOptions): Promise<nu
   const { tag: isTagged = false, ...options }: MapOptions = { ...mapOptions, ...implied };
   const { input = [], output = [], maxArgs = 1 } = options;
   rejectUnsupportedFlags(options);
+  if (options.share === undefined) rejectShareFlags(options);
   rejectUnsupportedSyntax([...command, command.join(' '), ...input, ...output]);
   if (options.array !== undefined) {
     if (sources.length > 0) throw invalid('--array cannot be used with a list of items');
@@ -51,6 +53,14 @@ export async function map(cli: Cli, words: Words, given: MapOptions): Promise<nu
   const template = isComplete ? command : [...command, '{}'];
   const script = template.join(' ');
   if (isShell) rejectEscapedPlaceholders(script);
+  const commandOf = async () =>
+    isShell ? await inShell(cli, script, options) : { command: template };
+  if (options.share !== undefined) {
+    const { command: taskCommand, ...variables } = await commandOf();
+    const call = { command: taskCommand, isShell, script, sources, isTagged };
+    const { mapShare } = await import('./share/submit.ts');
+    return await mapShare(cli, call, { ...options, ...variables });
+  }
 
   const { rows } = table ?? (await readTable(cli, sources, options));
   if (rows.length === 0) {
@@ -70,9 +80,7 @@ export async function map(cli: Cli, words: Words, given: MapOptions): Promise<nu
     return 0;
   }
 
-  const { command: taskCommand, ...variables } = isShell
-    ? await inShell(cli, script, options)
-    : { command: template };
+  const { command: taskCommand, ...variables } = await commandOf();
   const call = { words, script, elements, readsStdin: sources.length === 0 };
   return await runBatch(
     cli,
@@ -209,6 +217,22 @@ function rejectUnsupportedFlags(options: Omit<MapOptions, 'tag'>): void {
       "change the directory in the command: muster map 'cd {} && make'",
     );
   }
+}
+
+/** Rejects the flags that need a batch which runs without this command. */
+function rejectShareFlags(options: Omit<MapOptions, 'tag'>): void {
+  const { every, overlap, missed, outputShare, outputDir, detach } = options;
+  if ((every ?? overlap ?? missed) !== undefined)
+    throw invalid(
+      'a scheduled batch requires --share, because it runs without this machine',
+      "share the directory with muster shares create, and run: muster map --share NAME --every … ::: '**/*.jpg'",
+    );
+  if (outputShare !== undefined) throw invalid('--output-share requires --share');
+  if (outputDir !== undefined && detach)
+    throw invalid(
+      '--output-dir cannot be used with --detach',
+      'download the files later with: muster fetch ID --into DIRECTORY',
+    );
 }
 
 const useShell = 'compute the value in the shell instead';

@@ -1,4 +1,4 @@
-/** Command definitions for the grants on services, volumes, secrets, shares and tasks. */
+/** Command definitions for the grants on services, volumes, secrets, shares, tasks and schedules. */
 
 import { accessText, type GrantKind } from '../../cluster/accounts/model/grants.ts';
 import { leaf, type MusterCommand, type Run } from '../command.ts';
@@ -9,6 +9,7 @@ const exampleNames = {
   secret: 'HF_TOKEN',
   share: '/srv/photos',
   task: 'train',
+  schedule: 'thumbs',
 } as const;
 
 /** Adds `grant`, `accept` and `list-grants` to the command group of one kind of resource. */
@@ -16,6 +17,8 @@ export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): 
   const actions = async () => (await import('./actions.ts')).grantActions(kind);
   const name = exampleNames[kind];
   const { read, write } = accessText[kind];
+
+  const isWork = kind === 'task' || kind === 'schedule';
 
   const grant = leaf(
     parent,
@@ -25,9 +28,7 @@ export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): 
       [`muster ${kind}s grant ${name} user:anna`, `anna may ${read}`],
       [
         `muster ${kind}s grant ${name} key:ci --revoke`,
-        kind === 'task'
-          ? 'the key may no longer read it'
-          : 'also stops the work that relies on the grant',
+        isWork ? 'the key may no longer read it' : 'also stops the work that relies on the grant',
       ],
     ],
   );
@@ -41,7 +42,7 @@ export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): 
     .option('--revoke', 'revoke all access')
     .remoteAction(run(async () => (await actions()).grant));
 
-  if (kind !== 'task')
+  if (!isWork)
     leaf(parent, 'accept <name>', `accept a grant on another user’s ${kind}`, [
       [`muster ${kind}s accept ${name}`, 'not needed for a grant from an admin'],
     ]).remoteAction(run(async () => (await actions()).accept));
@@ -49,7 +50,7 @@ export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): 
   leaf(parent, 'list-grants [name]', `list the grants on ${kind}s`, [
     [
       `muster ${kind}s list-grants ${name}`,
-      kind === 'task' ? 'who may read the task' : 'includes grants that are not accepted yet',
+      isWork ? `who may read the ${kind}` : 'includes grants that are not accepted yet',
     ],
   ]).remoteAction(run(async () => (await actions()).list));
 }

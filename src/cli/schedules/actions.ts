@@ -1,23 +1,25 @@
-/** Handlers for `muster schedules`, `run --every` and `run --at`. */
+/** Handlers for `muster schedules`, `--every` and `--at`. */
 import { Cron } from 'croner';
+import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { ScheduleView } from '../../core/tasks/schedules/api.ts';
 import { diffFields, withoutValues } from '../../domain/changes/field-diff.ts';
 import { comparableSpec } from '../../domain/changes/spec-changes.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
+import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Cli, listing } from '../cli.ts';
 import { type PlanFlags, reviewPlan, valueFields } from '../plan.ts';
-import { viewOf } from '../render/column.ts';
+import { columnsOf, columnsWithin, viewOf } from '../render/column.ts';
 import { printPolicyWarnings, printStatus } from '../tasks/notices.ts';
-import type { RunOptions } from '../tasks/spec.ts';
+import { localFlags, type RunOptions } from '../tasks/spec.ts';
 
 type Arguments = readonly string[];
 
 /** The default time zone is the user's, wherever the cluster is. */
 const localZone = () => Intl.DateTimeFormat().resolvedOptions().timeZone;
 
-/** Handles `muster run --every`. */
+/** Handles `--every`. */
 export async function createSchedule(
   cli: Cli,
   spec: TaskSpec,
@@ -34,6 +36,12 @@ export async function createSchedule(
   else await cli.showOne(scheduleView, schedule);
   const next = schedule.next_at === null ? 'never' : localTime(schedule.next_at, schedule.zone);
   printStatus(cli, `muster: first run: ${next} (${schedule.zone})`);
+  const hasFiles = localFlags(options.input).length > 0 && (spec.inputs ?? spec.input_directories);
+  const flag = spec.sync ? '--sync' : hasFiles && '--input';
+  if (flag)
+    await cli.note(
+      `muster: every run gets the files of ${flag} as they are today; ${spec.share_batch ? 'only the files of the items come from --share' : 'to process the files of each day, use: muster map --share NAME --every …'}`,
+    );
   return 0;
 }
 
@@ -123,6 +131,7 @@ const scheduleView = viewOf<ScheduleView>('id', {
     mayShrink: true,
   },
   service: [],
+  share: [],
   overlap: [],
   missed: [],
   is_paused: [],
@@ -138,6 +147,45 @@ export const listSchedules = listing(
   async (cli) => (await cli.client()).all('GET /schedules'),
   "no schedules; try: muster run --every '0 3 * * *' -- ./backup.sh",
 );
+
+export async function listRuns(cli: Cli, [text = '']: Arguments): Promise<void> {
+  const client = await cli.client();
+  const all = await client.all('GET /schedules');
+  const named = all.filter(({ name }) => name === text);
+  const schedule =
+    all.find(({ id }) => id === text.toLowerCase()) ??
+    named.findLast((it) => !it.is_summary) ??
+    named.at(-1);
+  if (schedule === undefined)
+    throw new MusterError('NOT_FOUND', 'there is no such schedule', {
+      suggestion: 'see: muster schedules list',
+    });
+  const counts = columnsOf<Partial<NonNullable<TaskView['batch']>>>({
+    items: { align: 'right' },
+    up_to_date: { title: 'up to date', align: 'right' },
+    completed: { align: 'right' },
+    failed: { align: 'right' },
+  });
+  const duration = { as: (ms: number) => formatDuration(Math.round(ms)), align: 'right' } as const;
+  const columns = [
+    ...columnsOf<TaskView>({
+      id: { title: 'task' },
+      created_at: { title: 'date', as: (time) => localTime(time, schedule.zone) },
+      state: {},
+    }),
+    ...(schedule.share === undefined
+      ? []
+      : columnsWithin((run: TaskView) => run.batch ?? {}, counts)),
+    ...columnsOf<TaskView>({ execution_ms: { title: 'time', ...duration } }),
+    ...columnsWithin(
+      (run: TaskView) => ({ cpu_ms: (run.batch ?? run.usage)?.cpu_ms ?? null }),
+      columnsOf<{ cpu_ms: number | null }>({ cpu_ms: { title: 'cpu time', ...duration } }),
+    ),
+  ];
+  const runs = await client.all('GET /tasks', { schedule: schedule.id });
+  const empty = `no runs yet; start one with: muster schedules run ${schedule.id}`;
+  await cli.showList({ id: ({ id }) => id, columns }, runs, empty);
+}
 
 /** Formats the next run in the schedule's time zone. */
 function nextText({ next_at: nextAt, is_paused: isPaused, zone }: ScheduleView): string {

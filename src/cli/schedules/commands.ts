@@ -1,18 +1,22 @@
 /** Command definitions for schedules. */
 
 import { group, leaf, type MusterCommand, type Run } from '../command.ts';
+import { defineGrants } from '../grants/commands.ts';
 
 /** Defines `schedules`. */
 export function define(program: MusterCommand, run: Run): void {
-  const schedules = group(program, 'schedules', 'manage recurring tasks');
+  const schedules = group(program, 'schedules', 'manage recurring tasks and batches');
   const actions = () => import('./actions.ts');
   const examples = [['muster schedules list', 'next run and last result']] as const;
   leaf(schedules, 'list', 'list schedules', examples, { isDefault: true }).remoteAction(
     run(async () => (await actions()).listSchedules),
   );
   leaf(schedules, 'show <schedule>', 'show the definition of a schedule', [
-    ['muster schedules show nightly', 'to change it, repeat run --every with its --name'],
+    ['muster schedules show nightly', 'to change it, repeat its command with its --name'],
   ]).remoteAction(run(async () => (await actions()).showSchedule));
+  leaf(schedules, 'history <schedule>', 'list the runs of a schedule, newest first', [
+    ['muster schedules history thumbs', 'with their dates, item counts and CPU time'],
+  ]).remoteAction(run(async () => (await actions()).listRuns));
   const changes = [
     ['pause', 'pause a schedule', 'undo with: muster schedules resume s3'],
     ['resume', 'resume a paused schedule', 'missed runs are skipped'],
@@ -28,4 +32,5 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(schedules, 'remove <schedule...>', 'remove schedules; running tasks continue', [
     ['muster schedules remove s3', 'create one with: muster run --every …'],
   ]).remoteAction(run(async () => (await actions()).removeSchedule));
+  defineGrants(schedules, 'schedule', run);
 }

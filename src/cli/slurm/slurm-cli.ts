@@ -1,8 +1,8 @@
 /** The `Cli` of Slurm's commands. Inside a job, it uses the job's token instead of any login. */
 import { readFileSync } from 'node:fs';
-import { type JobAccess, jobDirectory } from '../../apps/slurm/model/job.ts';
-import { MusterClient } from '../../client/muster-client.ts';
-import { Transport } from '../../client/transport.ts';
+import { jobDirectory } from '../../apps/slurm/model/job.ts';
+import { connectAsAttempt } from '../../client/attempt-client.ts';
+import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Cli } from '../cli.ts';
 import { isInJob } from './command.ts';
@@ -28,10 +28,5 @@ function connectAsJob(): MusterClient {
     throw new MusterError('UNAUTHENTICATED', 'a job on a lent machine has no credentials', {
       suggestion: 'keep the job off this machine with --exclude',
     });
-  // The node's attempt hook has written this value.
-  const { servers, ca, token } = JSON.parse(text) as JobAccess;
-  const tls = { ca, skipHostnameCheck: true };
-  return new MusterClient(
-    new Transport({ origin: servers[0] ?? '', alternatives: servers, tls, apiKey: token }),
-  );
+  return connectAsAttempt(text);
 }

@@ -4,6 +4,7 @@ import type { AttemptView, TaskView } from '../../core/tasks/api/tasks.ts';
 import { checkpointText } from '../../core/tasks/checkpoints/model/checkpoint-text.ts';
 import { estimateText } from '../../core/tasks/model/estimate-text.ts';
 import { callsText } from '../../core/tasks/programs/model.ts';
+import { describeBatch } from '../../domain/tasks/share-batch.ts';
 import { progressOf, type TaskState } from '../../domain/tasks/states.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -148,6 +149,7 @@ export const taskView = viewOf<TaskView>('id', {
   started_at: { as: timeAndAge },
   ended_at: { as: timeAndAge },
   execution_ms: { title: 'time', text: (task) => runTime(task, Date.now()) },
+  batch: { value: ({ batch }) => (batch ? describeBatch(batch) : null) },
   estimate: { value: ({ estimate }) => (estimate ? estimateText(estimate) : null) },
   is_replica: [],
   program: {

@@ -7,11 +7,12 @@ import { MusterError } from '../../lib/errors.ts';
 import { type Owned, ownedBy } from '../../lib/principals.ts';
 import {
   type AuthenticatedCaller,
+  type BatchScope,
   type Caller,
   permissionDenied,
 } from '../../platform/http/api/caller.ts';
 import type { Grants } from '../accounts/controller/grants.ts';
-import { taskResource } from '../accounts/model/grants.ts';
+import { scheduleResource, taskResource } from '../accounts/model/grants.ts';
 import { allows, type Owners, type Subject } from './model/decide.ts';
 import { type Action, type FactsOf, rules } from './model/rules.ts';
 
@@ -19,7 +20,7 @@ import { type Action, type FactsOf, rules } from './model/rules.ts';
 type Facts<Of extends Action> = undefined extends FactsOf<Of> ? [] : [facts: FactsOf<Of>];
 
 export interface Actor extends Pick<Caller, 'accessChecks'> {
-  readonly principal: Subject;
+  readonly principal: Subject & { readonly batch?: BatchScope };
 }
 
 /** Without its spec, work counts as private. */
@@ -57,6 +58,7 @@ export class Authoriser {
 
   /** Whether the caller may read more than the summary of work. */
   mayRead(caller: Actor, work: Work, isGranted = false): boolean {
+    if (!this.isInScope(caller, work)) return false;
     const { owner: name, ownerId, createdAt, spec } = work;
     const isShared =
       this.sharing === 'on' &&
@@ -68,9 +70,25 @@ export class Authoriser {
       ownerId,
       createdAt,
       spec,
-      isGranted: isGranted || this.#hasTaskGrant(caller, work),
+      isGranted:
+        isGranted || this.#hasTaskGrant(caller, work) || this.hasScheduleGrant(caller, work),
       isShared,
     });
+  }
+
+  /** False if the caller coordinates a batch, and the work is not part of it. */
+  isInScope({ principal: { batch } }: Actor, { id, group }: Work): boolean {
+    if (batch === undefined) return true;
+    return [id, group?.id].some((it) => typeof it === 'string' && batch.covers(it));
+  }
+
+  /** @param work A schedule, or one of its runs. */
+  hasScheduleGrant({ principal }: Actor, work: Work): boolean {
+    const id = work.group?.id ?? work.id;
+    const grantee = { ...ownedBy(principal), createdAt: 0 };
+    return (
+      typeof id === 'string' && this.#grants.allows(scheduleResource(id, work), grantee, 'read')
+    );
   }
 
   /** A grant on a job array covers its tasks. */

@@ -150,9 +150,13 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     const id = await ann.create('POST arrays', { spec: plain, array });
     return ['cancel', 'retry'].map((verb) => bob.tries(`POST arrays/${id}/${verb}`));
   },
+  async 'schedule.start'() {
+    const id = await ann.create('POST schedules', { spec: plain, cron });
+    return [bob.tries(`POST schedules/${id}/run`)];
+  },
   async 'schedule.manage'() {
     const id = await ann.create('POST schedules', { spec: plain, cron });
-    const changes = ['pause', 'resume', 'run'].map((verb) => `POST schedules/${id}/${verb}`);
+    const changes = ['pause', 'resume'].map((verb) => `POST schedules/${id}/${verb}`);
     return [...changes, `DELETE schedules/${id}`].map((route) => bob.tries(route));
   },
   async 'upload.useAny'() {

@@ -52,6 +52,7 @@ export interface HookDeps
   readonly frozen?: FrozenAttempts;
   readonly packagesHook?: AttemptHook;
   readonly slurmHook?: AttemptHook;
+  readonly coordinatorHook?: AttemptHook;
   nodeName(): string;
 }
 
@@ -71,6 +72,7 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     setupHook(deps, fileHooks),
     ...fileHooks,
     ...(deps.slurmHook ? [deps.slurmHook] : []),
+    ...(deps.coordinatorHook ? [deps.coordinatorHook] : []),
     stdinHook(deps),
     healthHook(deps),
     progressHook(deps),

@@ -18,6 +18,7 @@ import { ephemeralModule } from '../../core/pools/node/ephemeral.ts';
 import { providersModule } from '../../core/pools/node/providers.ts';
 import type { Providers } from '../../core/pools/ports.ts';
 import { sleepModule } from '../../core/sleep/node-module.ts';
+import { coordinatorHook } from '../../core/tasks/share-batches/attempt-hook.ts';
 import { terminalsModule } from '../../core/terminals/node-module.ts';
 import { FrozenAttempts } from '../../core/worker/model/frozen-attempts.ts';
 import type { Worker } from '../../core/worker/node/worker.ts';
@@ -118,6 +119,7 @@ export function createWorkerModules(
     ...adapters,
     packagesHook: packages.hook,
     slurmHook: slurmHook(context, adapters),
+    coordinatorHook: coordinatorHook(context, adapters),
     frozen,
     clock: context.clock,
     log: context.log,

@@ -15,10 +15,17 @@ function contentText({ sha256, mode, link, directory }: Omit<TreeEntry, 'path'>)
 /** Keys the lists of a spec by path, so that a diff names the entry that changes. */
 export function comparableSpec(spec: TaskSpec): object {
   const { name: _name, lifetime: _lifetime, inputs = [], files = [], sync, ...rest } = spec;
+  const { share_batch: batch } = spec;
   const volumes = volumesOf(spec);
   return {
     ...rest,
     command: spec.command.length > 0 ? spec.command : undefined,
+    ...(batch && {
+      share_batch: {
+        ...batch,
+        lists: batch.lists.flatMap(({ words, linked }) => [linked ? ':::+' : ':::', ...words]),
+      },
+    }),
     volumes: mapOf(volumes.map((it) => [it.target, volumeText(it)])),
     mounts: mapOf(hostMountsOf(spec).map((it) => [it.target, mountText(it)])),
     inputs: mapOf(inputs.map((it) => [it.path, contentText(it)])),

@@ -40,6 +40,12 @@ export const taskLimits = {
   streamedListsBytesMax: 2 * 2 ** 30,
   /** Elements in one job array, and lines in one list of `muster map`. */
   arrayElementsMax: 1_000_000,
+  /** Patterns and values in one list of a batch in a share, and the patterns that braces expand to. */
+  batchWordsMax: 1000,
+  /** A batch in a share takes a file once it has not changed for this long. */
+  batchQuietMs: 10_000,
+  /** How long such a batch waits for files that keep changing. It then fails, and leaves them out. */
+  batchSettleMsMax: 3_600_000,
   /** Values in one item of a job array. A submission with more is rejected. */
   itemValuesMax: 1000,
   /** Installed versions in a task's record and receipt. A longer list keeps only the named packages. */

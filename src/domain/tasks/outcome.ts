@@ -157,6 +157,20 @@ export const InstalledPackages = Type.Object({
 });
 export type InstalledPackages = Static<typeof InstalledPackages>;
 
+const items = (description: string) => Type.Integer({ minimum: 0, description });
+
+export const BatchSummary = Type.Object(
+  {
+    items: items('the number of all items'),
+    up_to_date: items('the items that `reuse` has skipped'),
+    completed: items('the items whose results were saved'),
+    failed: items('the items that have failed, or whose files could not be sent or saved'),
+    cpu_ms: items('the CPU time of the items'),
+  },
+  { description: 'the totals of a task with `share_batch` that has run to its end' },
+);
+export type BatchSummary = Static<typeof BatchSummary>;
+
 /** How an attempt ended, as reported by its node in `task_result`. */
 export const AttemptOutcome = Type.Object({
   /** The exit status (0–255), or null if the process never ran or was killed by a signal. */
@@ -192,6 +206,7 @@ export const AttemptOutcome = Type.Object({
   changed_files: Type.Optional(ChangedFiles),
   usage: Type.Optional(Usage),
   packages: Type.Optional(InstalledPackages),
+  batch: Type.Optional(BatchSummary),
   receipt: Type.Optional(StoredReceipt),
   /** Reported only for an attempt that is part of a sampled trace. */
   transfers: Type.Optional(Transfers),

@@ -5,6 +5,7 @@ import type { Owned } from '../../lib/principals.ts';
 import type { ApiRole } from '../roles.ts';
 import type { TaskOrigin } from './origin.ts';
 import { type AttemptOutcome, withoutTails } from './outcome.ts';
+import { coordinatorCommand, taskSpecOf } from './share-batch.ts';
 import type { TaskSpec } from './spec.ts';
 import type { AttemptState, TaskState } from './states.ts';
 
@@ -82,6 +83,7 @@ export function newTask(
   return {
     group: null,
     ...fields,
+    spec: taskSpecOf(fields.spec),
     state: isWaiting ? 'pending' : 'queued',
     // A task with dependencies gets its status text later from the dispatcher, which knows the
     // names of the dependencies.
@@ -141,6 +143,9 @@ export function completingAttempt(task: TaskRecord): AttemptRecord | null {
 /** Returns the spec as a node receives it: with all its variables, without start conditions or role. */
 export function assignedSpec({ spec, group }: Pick<TaskRecord, 'spec' | 'group'>): TaskSpec {
   const { env = {}, after: _after, start_at: _startAt, role_max: _roleMax, ...others } = spec;
+  // A coordinator reads its batch through the API.
+  if (spec.coordinates)
+    return { ...others, env, command: [...coordinatorCommand], coordinates: { command: [] } };
   // Omit the job array's variables with `reuse`, because a reusable result must depend only on the
   // spec.
   if (group?.index === undefined || spec.reuse) return { ...others, env };

@@ -253,6 +253,59 @@ export const notifiedStates = ['running', 'completed', 'failed', 'timeout', 'can
 /** The name of a notification channel. `all` and `browser` are built in. */
 export const ChannelName = Type.String({ pattern: '^[a-z0-9][a-z0-9-]{0,31}$' });
 
+export const ShareBatch = Type.Object(
+  {
+    directory: text(
+      taskLimits.pathLengthMax,
+      'the batch’s directory: `NAME` or `NAME/PATH` of a share, or an absolute path in a shared directory',
+    ),
+    lists: Type.Array(
+      Type.Object(
+        {
+          words: Type.Array(
+            text(
+              taskLimits.pathLengthMax,
+              'a pattern such as `**/*.{jpg,png}`, which stands for the files that it matches, or a literal value',
+            ),
+            { minItems: 1, maxItems: taskLimits.batchWordsMax },
+          ),
+          linked: Type.Optional(
+            Type.Boolean({ description: 'pair the list with the one before it' }),
+          ),
+        },
+        closed,
+      ),
+      { minItems: 1, maxItems: 16, description: 'each combination of their values is an item' },
+    ),
+    ...optional({
+      destination: text(
+        taskLimits.pathLengthMax,
+        'the directory for the results, in a share of the same node; default: `directory`',
+      ),
+      item_inputs: Type.Array(text(taskLimits.pathLengthMax, '`LOCAL[:PATH]` with placeholders'), {
+        maxItems: 64,
+        description: 'the files of each item in `directory`, besides those that its values name',
+      }),
+      shell: Type.Boolean({ description: 'as in POST /api/v1/arrays' }),
+      max_args: Type.Integer({
+        minimum: 1,
+        maximum: taskLimits.itemValuesMax,
+        description: 'the number of combinations in one item',
+      }),
+      max_running: Type.Integer({ minimum: 1, maximum: taskLimits.arrayElementsMax }),
+      fail_fast: Type.Boolean(),
+      keep_order: Type.Boolean({ description: 'log the output of the items in their order' }),
+      tag: Type.Boolean({ description: 'start each line of output with the values of its item' }),
+    }),
+  },
+  {
+    ...closed,
+    description:
+      'run the spec once for each item in a share, as `muster map --share` does; the task sends the files, and saves the results',
+  },
+);
+export type ShareBatch = Static<typeof ShareBatch>;
+
 /** The fields that a caller may set. The API publishes this schema under the name `TaskSpec`. */
 export const RequestedSpec = Type.Object(
   {
@@ -777,6 +830,7 @@ export const RequestedSpec = Type.Object(
         maximum: taskLimits.verifyNodesMax,
         description: 'run the task on different nodes until this many report the same result',
       }),
+      share_batch: ShareBatch,
       queue_if_unsatisfiable: Type.Boolean({
         description: 'queue the task even if no known node could ever run it',
       }),
@@ -805,12 +859,21 @@ const controllerFields = optional({
   }),
 });
 
-export const TaskSpec = Type.Object({ ...RequestedSpec.properties, ...controllerFields }, closed);
+const SubmittedSpec = Type.Object({ ...RequestedSpec.properties, ...controllerFields }, closed);
+
+export const TaskSpec = Type.Object(
+  {
+    ...SubmittedSpec.properties,
+    /** The batch that this task coordinates. Only the controller sets it; see share-batch.ts. */
+    coordinates: Type.Optional(Type.Unsafe<Static<typeof SubmittedSpec>>(Type.Object({}))),
+  },
+  closed,
+);
 export type TaskSpec = Static<typeof TaskSpec>;
 
 /** Returns the spec as the API shows it, which a caller can submit again. */
 export function withoutControllerFields(spec: TaskSpec): RequestedSpec {
-  const shown = { ...spec };
+  const shown = { ...(spec.coordinates ?? spec) };
   for (const field of Object.keys(controllerFields)) Reflect.deleteProperty(shown, field);
   return shown;
 }

@@ -24,8 +24,8 @@ interface AuthenticatorDeps {
   readonly failedSignins: FailedSignins;
   /** Null on a node that is not the leader, which can identify only the owner of its socket. */
   readonly identities: IdentitySource | null;
-  /** Identifies a running job by its token, if the token is valid for this URL. */
-  findJob?(token: string, url: string): NamedPrincipal | undefined;
+  /** Identifies a running job by its token, if the token is valid for this request. */
+  findJob?(token: string, url: string, method: string): NamedPrincipal | undefined;
   /** Whether a compromised CA is still trusted, so that any node's certificate may be forged. */
   trustsCompromisedCa?(): boolean;
   /** Called when a credential is rejected, for the audit log. */
@@ -83,7 +83,10 @@ export class Authenticator {
     if (forwarder?.isUntrusted && (key ?? session) !== undefined)
       throw untrustedForwarder(forwarder);
     if (key !== undefined)
-      return this.#deps.findJob?.(key, request.url ?? '') ?? this.#byKey(identities, source, key);
+      return (
+        this.#deps.findJob?.(key, request.url ?? '', request.method ?? '') ??
+        this.#byKey(identities, source, key)
+      );
     const found = session === undefined ? undefined : identities.findBySession(session);
     if (found !== undefined) {
       requireSameOrigin(request);

@@ -19,6 +19,11 @@ describe('the tutorials', () => {
     await followTutorial(machine, 'rest-api', { home });
   });
 
+  test('a saved batch makes thumbnails of only the new pictures', async () => {
+    const [{ machine, home }] = await bed.cluster(['nas']);
+    await followTutorial(machine, 'nightly-thumbnails', { home });
+  });
+
   test('a tutorial runs every command in the index of the examples', async () => {
     const names = ['first-cluster', 'parameter-sweep', 'self-hosting', 'llm'];
     const blocks = await Promise.all(names.map((name) => codeBlocks(`docs/tutorials/${name}.md`)));

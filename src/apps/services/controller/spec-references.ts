@@ -79,7 +79,7 @@ export function listedUserIds(users: Generator<SpecUser>): string[] {
 }
 
 /** A resource that a spec refers to, with the grant that another account needs for it. */
-export interface Reference<Kind extends GrantKind = Exclude<GrantKind, 'task'>> {
+export interface Reference<Kind extends GrantKind = Exclude<GrantKind, 'task' | 'schedule'>> {
   readonly kind: Kind;
   readonly name: string;
   readonly access: Access;

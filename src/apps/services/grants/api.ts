@@ -1,4 +1,4 @@
-/** API schema and endpoints for grants on services, volumes, secrets, shared directories and tasks. */
+/** API schema and endpoints for grants on services, volumes, secrets, shares, tasks and schedules. */
 
 import { accessLevels, grantKinds } from '../../../cluster/accounts/model/grants.ts';
 import { unixOwnerPattern } from '../../../domain/nodes/shares.ts';
@@ -18,7 +18,7 @@ const resource = {
     minLength: 1,
     maxLength: 256,
     description:
-      'name of the service, volume or secret, directory or name of a share, or id of a task or job array',
+      'name of the service, volume or secret, directory or name of a share, or id of a task, job array or schedule',
   }),
 };
 const grantee = Type.String({
@@ -64,16 +64,16 @@ export type GrantChangeView = Wire<typeof GrantChange>;
 export const grants = defineEndpoints('services', {
   list: endpoint({
     route: 'GET /grants',
-    summary: 'List the grants on services, volumes, secrets, shares and tasks',
+    summary: 'List the grants on services, volumes, secrets, shares, tasks and schedules',
     role: 'viewer',
     input: optional(resource),
     output: Type.Array(refTo(Grant)),
   }),
   grant: endpoint({
     route: 'POST /grants',
-    summary: 'Give a user or API key access to a service, volume, secret, share or task',
+    summary: 'Give a user or API key access to a service, volume, secret, share, task or schedule',
     description:
-      'Replaces an existing grant. The default access is `read`. The grantee must accept it, unless the caller is an admin or it is on a task.',
+      'Replaces an existing grant. The default access is `read`. The grantee must accept it, unless the caller is an admin or it is on a task or schedule.',
     role: 'owner',
     input: {
       ...resource,

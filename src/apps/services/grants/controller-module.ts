@@ -1,4 +1,4 @@
-/** Controller module for the grants on services, volumes, secrets, shared directories and tasks. */
+/** Controller module for the grants on services, volumes, secrets, shares, tasks and schedules. */
 
 import type { Authoriser } from '../../../cluster/access/controller.ts';
 import type { Grants } from '../../../cluster/accounts/controller/grants.ts';
@@ -9,10 +9,12 @@ import {
   type GrantRecord,
   isSameResource,
   type Resource,
+  scheduleResource,
   taskResource,
 } from '../../../cluster/accounts/model/grants.ts';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import type { Queue } from '../../../core/tasks/controller/queue.ts';
+import { findSchedule } from '../../../core/tasks/schedules/controller.ts';
 import { shareRequestOf } from '../../../domain/nodes/lending-change.ts';
 import { remoteAccessOf } from '../../../domain/nodes/served-shares.ts';
 import { hostPathOf } from '../../../domain/nodes/shares.ts';
@@ -55,6 +57,7 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
   async function ofExistingResources(records: readonly GrantRecord[]) {
     const exists = async ({ resource }: GrantRecord) => {
       const { kind, name } = resource;
+      if (kind === 'schedule') return deps.schedules.find(name) !== undefined;
       if (kind !== 'task') return isSameResource(resource, granted.resourceOf(kind, name));
       return (deps.arrays.find(name) ?? (await queue.task(name))) !== undefined;
     };
@@ -69,7 +72,7 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
   function isObsolete(record: GrantRecord): boolean {
     if (record.offered !== null) return false;
     const { kind, name } = record.resource;
-    if (kind === 'task') return true;
+    if (kind === 'task' || kind === 'schedule') return true;
     // A share is never removed from the cluster, so a revoked grant on it is kept.
     if (kind === 'share') return false;
     const users = specUsers({ ...deps, tasks: queue.dispatcher }, specFields[kind], name);
@@ -80,6 +83,10 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
     if (kind === 'task') {
       const work = await deps.findWork(caller, name);
       return taskResource(work.id, work);
+    }
+    if (kind === 'schedule') {
+      const schedule = findSchedule(deps, caller, name);
+      return scheduleResource(schedule.id, schedule);
     }
     const resource = granted.resourceOf(kind, name);
     if (resource !== undefined) return resource;
@@ -207,7 +214,9 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
         });
       }
       // Acceptance guards against a resource under a misleading name, but another user's task needs its id.
-      const isAccepted = kind === 'task' || deps.access.may(caller, 'grant.skipAcceptance');
+      // Starting another user's schedule gives that user nothing.
+      const isAccepted =
+        kind === 'task' || kind === 'schedule' || deps.access.may(caller, 'grant.skipAcceptance');
       const obstacles = writesToShare && (await writeObstaclesOf(name, chown, caller));
       const change = await save(isAccepted ? { ...record, accepted: access } : record, commit);
       return { ...change, ...obstacles };

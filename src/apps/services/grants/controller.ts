@@ -21,6 +21,7 @@ import {
 } from '../../../domain/nodes/shares.ts';
 import type { HostPathTerms } from '../../../domain/tasks/assignment.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { submittedSpecOf, taskSpecOf } from '../../../domain/tasks/share-batch.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { shellWords } from '../../../lib/command-text.ts';
@@ -350,12 +351,14 @@ export class GrantedAccess {
   /** Returns a reference in the spec for which the grant to the work's owner was revoked or reduced. */
   revokedReference(work: Owned, spec: TaskSpec): Reference | undefined {
     const { access, grants, identities } = this.#deps;
-    const shares = hostMountsOf(spec)
+    const submitted = submittedSpecOf(spec);
+    const shares = [...new Set([submitted, taskSpecOf(submitted)])]
+      .flatMap(hostMountsOf)
       .filter((mount) => mount.project === undefined && !this.#coversMount(work, mount))
       .flatMap((mount) =>
         enclosingShareNames(mount).map((name) => ({ ...shareReferenceOf(mount), name })),
       );
-    return [...referencesOf(spec), ...shares].find((reference) => {
+    return [...referencesOf(submitted), ...shares].find((reference) => {
       const resource = this.resourceOf(reference.kind, reference.name);
       if (!resource || !grants.hasWithdrawn(resource, work.owner, reference.access)) return false;
       const role = placementRole(spec, identities.roleOfAnyOwner(work.owner) ?? 'submitter');

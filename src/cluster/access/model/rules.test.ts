@@ -96,6 +96,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'receipt.read': ownerOrAdmin,
   'array.manage': ownerOrAdmin,
   'schedule.manage': ownerOrAdmin,
+  'schedule.start': grantable,
   'upload.exceedQuota': adminsOnly,
   'upload.useAny': adminsOnly,
   'service.manage': ownerOrAdmin,

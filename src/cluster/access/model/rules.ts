@@ -28,6 +28,8 @@ const table = {
   'checkpoint.resume': anyOf<Owned>(is.owner, is.admin),
   'array.manage': anyOf<Owned>(is.owner, is.admin),
   'schedule.manage': anyOf<Owned>(is.owner, is.admin),
+  /** Start a run now. It runs the owner's spec, which a grantee cannot change. */
+  'schedule.start': anyOf<is.Grantable>(is.owner, is.admin, is.granted),
   'upload.exceedQuota': anyOf<undefined>(is.admin),
   /** Use a stored file as an input without having uploaded it. */
   'upload.useAny': anyOf<undefined>(is.admin),

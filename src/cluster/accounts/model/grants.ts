@@ -1,13 +1,13 @@
 /**
- * Grants, which give a user or an API key access to another owner's service, volume, secret or task, or
- * to a directory that nodes share.
+ * Grants, which give a user or an API key access to another owner's service, volume, secret, task or
+ * schedule, or to a directory that nodes share.
  *
  * States: pending (`accepted` is below `offered`), active (they are equal), revoked (both are null).
  * Invariant: `accepted` never exceeds `offered`, and only `accepted` gives access.
  */
 import type { Owned, Ownership } from '../../../lib/principals.ts';
 
-export const grantKinds = ['service', 'volume', 'secret', 'share', 'task'] as const;
+export const grantKinds = ['service', 'volume', 'secret', 'share', 'task', 'schedule'] as const;
 export type GrantKind = (typeof grantKinds)[number];
 
 /** In ascending order. `write` includes `read`. */
@@ -29,6 +29,7 @@ export const accessText: Readonly<
     write: 'mount the directory for reading and writing',
   },
   task: { read: 'read the command, log and outputs' },
+  schedule: { read: 'start a run, and read the logs and outputs of all runs' },
 };
 
 /** A resource. Its owner and creation time distinguish it from other resources that have had its name. */
@@ -40,6 +41,11 @@ export interface Resource extends Owned {
 /** The resource of a task or a job array. No other work ever has its id, so it needs no creation time. */
 export function taskResource(id: string, { owner, ownerId }: Ownership): Resource {
   return { kind: 'task', name: id, owner, ownerId, createdAt: 0 };
+}
+
+/** Like the id of a task, that of a schedule is never reused. */
+export function scheduleResource(id: string, owner: Ownership): Resource {
+  return { ...taskResource(id, owner), kind: 'schedule' };
 }
 
 /** A stored grant (collection `grants`). Times are wall-clock milliseconds. */

@@ -116,6 +116,7 @@ export const features = [
   'project_network',
   'nodes',
   'checkpoint',
+  'coordinates',
   // Not a field: `project_network.engine`, which does not need the feature `project_network`.
   'engine_networks',
 ] as const;
@@ -213,6 +214,7 @@ export function demandOf(
 export function localMountsOf(spec: TaskSpec): Demand['localMounts'] {
   const all = [...hostMountsOf(spec), ...volumesOf(spec), ...(spec.files ?? [])];
   return hostMountsOf(spec).flatMap(({ source, target, writable }): Demand['localMounts'] => {
+    if (spec.coordinates) return [[source, 'a batch is coordinated on the node of its share']];
     if (writable && spec.lifetime === 'service')
       return [
         [
@@ -285,7 +287,9 @@ function memoryBytesOf({ resources, limits, isolation }: TaskSpec): number {
   return guest.withOverhead(resources?.memory_bytes ?? unreserved);
 }
 
-function cpusOf({ resources, lifetime }: TaskSpec): number {
+function cpusOf({ resources, lifetime, coordinates }: TaskSpec): number {
+  // A coordinator must not keep its own items from running.
+  if (coordinates) return 0;
   return resources?.cpus ?? (lifetime === 'service' ? defaultServiceCpus : defaultCpus);
 }
 

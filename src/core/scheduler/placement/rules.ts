@@ -70,6 +70,9 @@ export const firstMissingShare = (node: Candidate, { mounts, pathNodeId }: Deman
   );
 
 function firstShareRefusal(node: Candidate, demand: Demand): string | undefined {
+  // A lender could give any directory the name of the share, and then choose the items of the batch.
+  if (node.isLent && demand.features.includes('coordinates'))
+    return 'a batch cannot use the share of a lent machine';
   // A lender could reach an omitted share by running a command in another rank.
   const mayOmit = !node.isLent || demand.nodeCount <= 1;
   for (const mount of demand.mounts) {
@@ -191,6 +194,8 @@ export const rules: readonly Rule[] = [
         return 'with only Docker, a project cannot have replicas, placement constraints, ipam, named networks or services without an image: remove those, or install slirp4netns and nftables with sudo muster setup';
       if (missing.includes('project_network'))
         return 'project networks require a node with a sandbox or a container engine, slirp4netns and nftables: run sudo muster setup on it';
+      if (missing.includes('coordinates'))
+        return 'the Muster version on the node does not support map --share: muster upgrade';
       return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
     },
   },

@@ -25,6 +25,7 @@ interface Mounts {
 interface Writer extends Mounts {
   readonly localMounts: readonly (readonly [source: string, reason: string])[];
   readonly isService: boolean;
+  readonly features?: readonly string[];
   readonly isolationLevels: readonly IsolationLevel[] | null;
 }
 
@@ -188,9 +189,11 @@ const writtenMounts = (node: SharingNode, demand: Writer): WrittenMount[] =>
 
 function lockTableOf(
   { shares = {} }: SharingNode,
-  { localMounts, isolationLevels }: Writer,
+  { localMounts, isolationLevels, features }: Writer,
   { source, project }: MountRequest,
 ): LockTable | undefined {
+  // The coordinator of a batch takes no locks, and its items may write to the same share.
+  if (features?.includes('coordinates')) return undefined;
   const path = hostPathOf(shares, source);
   if (path === undefined) return 'nfs';
   if (!hasRemoteWriters(shares, path)) return undefined;

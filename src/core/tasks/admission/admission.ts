@@ -1,6 +1,7 @@
 /** Admission: the ordered steps that every spec passes before it is stored or queued. */
 
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import { taskSpecOf } from '../../../domain/tasks/share-batch.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError, reworded } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
@@ -95,13 +96,14 @@ export class Admission {
     return this.#steps.defaults.reduce((current, step) => step(current, request), spec);
   }
 
-  /** Runs only the given stages. */
+  /** Runs only the given stages. For a batch in a share, they check its items and its coordinator. */
   check(stages: readonly CheckStage[], spec: TaskSpec, request: AdmissionRequest): void {
     for (const stage of stages) {
       // A validation step may rely on the earlier ones, but the access steps are independent.
       if (stage === 'access') checkAll(this.#steps.access, spec, request);
       else for (const step of this.#steps[stage]) step(spec, request);
     }
+    if (spec.share_batch) this.check(stages, taskSpecOf(spec), request);
   }
 }
 

@@ -74,7 +74,8 @@ export class BlobAccess {
     } = {},
   ): Promise<ReadonlyMap<string, number>> {
     const { stored = [], sizes = new Map<string, number>() } = options;
-    const inUse = new Set(stored.flatMap(blobsOf).map(({ sha256 }) => sha256));
+    const own = [...stored, ...(caller.principal.batch ? [caller.principal.batch.spec] : [])];
+    const inUse = new Set(own.flatMap(blobsOf).map(({ sha256 }) => sha256));
     for (const { sha256 } of specs.values().flatMap(blobsOf)) {
       if (sizes.has(sha256)) continue;
       const sizeBytes = await this.#deps.stat(sha256);

@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { submittedSpecOf } from '../../../domain/tasks/share-batch.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { derivedTaskIds } from '../../../lib/ids.ts';
 import type { Store } from '../../../platform/store/ports.ts';
@@ -80,7 +81,7 @@ export class SubmitOnce {
     const tasks = new Map(found.map((task) => [task.id, task]));
     const known = ids.map((id) => tasks.get(id)).filter((task) => task !== undefined);
     const isSame = isDeepStrictEqual(
-      known.map((task) => task.spec),
+      known.map((task) => submittedSpecOf(task.spec)),
       resolveDependencyNames(specs, ids),
     );
     if (isSame && known.length === found.length) return known;

@@ -46,6 +46,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     ...(timeoutMs !== undefined && { timeout_ms: timeoutMs }),
     ...filesOf(outcome),
     ...(outcome?.packages && { installed_packages: outcome.packages }),
+    ...(outcome?.batch && { batch: outcome.batch }),
     usage: outcome?.usage ?? null,
     array,
     index: task.group?.index ?? null,

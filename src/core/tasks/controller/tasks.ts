@@ -8,6 +8,7 @@ import type { Enrolment } from '../../../cluster/membership/enrolment/controller
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { isPrivateWork } from '../../../domain/tasks/privacy.ts';
 import type { AttemptRecord, TaskRecord } from '../../../domain/tasks/records.ts';
+import { submittedSpecOf } from '../../../domain/tasks/share-batch.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
   activeStates,
@@ -316,10 +317,11 @@ export class TaskOperations {
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
     list: async (query, { caller }) => {
-      const { since, after, sort: order = 'newest' } = query;
+      const { since, after, schedule, sort: order = 'newest' } = query;
       const filter = {
         ...taskFilterOf(query),
         ...(since !== undefined && { createdSince: timeOf(since) }),
+        ...(schedule !== undefined && { scheduleId: schedule.toLowerCase() }),
       };
       const page = { ...sliceOf(query), order };
       if (after === undefined)
@@ -611,7 +613,7 @@ export class TaskOperations {
   }
 
   async #resumedSpec({ id, spec, state }: TaskRecord): Promise<TaskSpec> {
-    if (spec.checkpoint === undefined) return spec;
+    if (spec.checkpoint === undefined) return submittedSpecOf(spec);
     const { resume_from: earlier, ...checkpoint } = spec.checkpoint;
     const isUnfinished = isTerminal(state) && state !== 'completed';
     for (const source of [isUnfinished ? id : undefined, earlier]) {

@@ -48,6 +48,7 @@ export const Schedule = namedObject('Schedule', {
   service: Type.Optional(
     Type.String({ description: 'the service with whose settings the command runs' }),
   ),
+  share: Type.Optional(Type.String({ description: 'the directory of a batch in a share' })),
   is_summary: IsSummary,
   created_at: Time,
   policy_warnings: PolicyWarnings,

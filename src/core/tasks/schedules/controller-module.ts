@@ -13,13 +13,13 @@ import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call, ControllerContext, ControllerModule } from '../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
-import { checkOwnerQuota, noSuch } from '../../../platform/store/controller/collection.ts';
+import { checkOwnerQuota } from '../../../platform/store/controller/collection.ts';
 import type { Admission } from '../admission/admission.ts';
 import type { BlobAccess } from '../controller/blob-access.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { type ScheduleView, schedules as scheduleEndpoints } from './api.ts';
-import { Schedules } from './controller.ts';
+import { findSchedule, Schedules } from './controller.ts';
 import {
   type CopyOfService,
   nextRun,
@@ -62,11 +62,7 @@ export function scheduleOperations(
   const view = (schedule: ScheduleRecord) =>
     viewOf(schedule, schedules.progressOf(schedule), clock.wallNow());
   const findForUpdate = (caller: AuthenticatedCaller, id: string): ScheduleRecord => {
-    const named = schedules.all.filter(({ spec }) => spec.name === id);
-    const own = named.findLast((schedule) => access.owns(caller, schedule));
-    const schedule = schedules.find(id.toLowerCase()) ?? own ?? named.at(-1);
-    const names = schedules.all.flatMap(({ spec }) => spec.name ?? []);
-    if (schedule === undefined) throw noSuch('schedule', id, names);
+    const schedule = findSchedule(deps, caller, id);
     access.require(caller, 'schedule.manage', schedule);
     return schedule;
   };
@@ -111,6 +107,7 @@ export function scheduleOperations(
     if (nextRun({ cron, zone }, createdAt) === null) throw neverDue(cron);
     const once = (['after', 'start_at', 'stdin'] as const).find((field) => requested[field]);
     if (once !== undefined) throw onlyOnce(once);
+    if (requested.share_batch && overlap !== 'skip') throw cannotOverlap();
     const { name = '' } = requested;
     const stored = [replaceable(caller).get(name)?.spec ?? []].flat();
     const fileSizes = await blobAccess.sizesOf(caller, [requested], { stored });
@@ -173,7 +170,9 @@ export function scheduleOperations(
     pause: ({ id }, call) => pause(id, true, call),
     resume: ({ id }, call) => pause(id, false, call),
     run: async ({ id }, { caller, commit }) => {
-      const schedule = findForUpdate(caller, id);
+      const schedule = findSchedule(deps, caller, id);
+      const isGranted = access.hasScheduleGrant(caller, schedule);
+      access.require(caller, 'schedule.start', { ...schedule, isGranted });
       checkRestart(caller, schedule);
       queue.checkCapacity(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);
@@ -224,6 +223,7 @@ function viewOf(
     ...(lastAt !== undefined && { last_at: isoTime(lastAt) }),
     command: spec.command,
     ...(spec.copy_of !== undefined && { service: spec.copy_of }),
+    ...(spec.share_batch && { share: spec.share_batch.directory }),
     created_at: isoTime(schedule.createdAt),
   };
 }
@@ -254,6 +254,13 @@ function summaryOf(schedule: ScheduleView): ScheduleView {
 function neverDue(cron: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', 'the cron expression matches no future date', {
     details: cron,
+  });
+}
+
+function cannotOverlap(): MusterError {
+  return new MusterError('INVALID_ARGUMENT', 'the runs of a batch cannot overlap', {
+    details: 'they would write the same files',
+    suggestion: 'remove --overlap',
   });
 }
 

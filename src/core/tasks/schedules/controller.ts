@@ -1,5 +1,6 @@
 /** The schedule reconciler, which starts recurring tasks. */
 
+import type { Actor, Authoriser } from '../../../cluster/access/controller.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import type { Moment } from '../../../domain/tasks/timing.ts';
@@ -8,6 +9,7 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import {
   type AuditedCommit,
   Collection,
+  noSuch,
   type Step,
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
@@ -73,11 +75,16 @@ export class Schedules implements Reconciler {
   }
 
   health(): readonly ScheduleHealth[] {
-    return this.all.map((schedule) => ({
-      id: schedule.id,
-      name: schedule.spec.name ?? schedule.id,
-      problem: problemOf(schedule, this.progressOf(schedule), this.#clock.wallNow()),
-    }));
+    return this.all.map((schedule) => {
+      const progress = this.progressOf(schedule);
+      const problem = problemOf(schedule, progress, this.#clock.wallNow());
+      return {
+        id: schedule.id,
+        name: schedule.spec.name ?? schedule.id,
+        problem,
+        ...(problem && progress.hasWorsened && { worsenedIn: progress.failedTaskId }),
+      };
+    });
   }
 
   /** Returns the hashes of the input files that the schedules need. */
@@ -173,7 +180,11 @@ export class Schedules implements Reconciler {
         continue;
       }
       // If the owner has no free queue slots, allow only one run at a time.
-      const isBlocked = !spec || (all.length > 0 && slotBudget.take(owner, spec, 1) === 0);
+      // A batch also waits for a cancelled run, which may still be writing to its directory.
+      const isBlocked =
+        !spec ||
+        (all.length > 0 &&
+          (spec.share_batch !== undefined || slotBudget.take(owner, spec, 1) === 0));
       const { isStarted, isReplacing, progress } = dueRun(
         isBlocked ? { ...schedule, overlap: 'skip' } : schedule,
         before,
@@ -200,15 +211,38 @@ export class Schedules implements Reconciler {
   stepsForBatch(_at: Moment, { inserts, updates }: Batch): readonly Step[] {
     if (this.#schedules.size === 0) return [];
     const changed = new Map<string, ScheduleProgress>();
-    for (const { id: taskId, group, state, createdAt } of [...inserts, ...updates]) {
+    for (const { id: taskId, group, state, createdAt, outcome } of [...inserts, ...updates]) {
       if (!group || !this.find(group.id)) continue;
       const before = changed.get(group.id) ?? this.progressOf(group);
-      const progress = withRunState(before, group.generation, taskId, state);
+      const progress = withRunState(before, group.generation, taskId, state, outcome?.batch);
       const time = progress.last?.taskId === taskId && { lastAt: createdAt };
       if (progress !== before) changed.set(group.id, { ...progress, ...time });
     }
     return [...changed].map(([id, progress]) => this.#progress.put(id, progress));
   }
+}
+
+/** A name means the caller's own schedule first, and then a granted one. Throws NOT_FOUND. */
+export function findSchedule(
+  {
+    schedules,
+    access,
+  }: { readonly schedules: Pick<Schedules, 'all' | 'find'>; readonly access: Authoriser },
+  caller: Actor,
+  text: string,
+): ScheduleRecord {
+  const named = schedules.all.filter(({ spec }) => spec.name === text);
+  const schedule =
+    schedules.find(text.toLowerCase()) ??
+    named.findLast((it) => access.owns(caller, it)) ??
+    named.findLast((it) => access.hasScheduleGrant(caller, it)) ??
+    named.at(-1);
+  if (schedule !== undefined) return schedule;
+  throw noSuch(
+    'schedule',
+    text,
+    schedules.all.flatMap(({ spec }) => spec.name ?? []),
+  );
 }
 
 /**

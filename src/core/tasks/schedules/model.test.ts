@@ -134,3 +134,19 @@ test('a run that stays queued or never ends is a problem, but one that takes lon
   assert.equal(problemAt(running, 23), 'none');
   assert.match(problemAt(becomeDue(running, 24, true), 24), /muster why t1/);
 });
+
+test('a lasting failure of a batch counts as worse only if more fails', () => {
+  let progress = neverRun;
+  const hasWorsened = (failed?: number) => {
+    const run = progress.runs + 1;
+    const totals = { items: 9, up_to_date: 0, completed: 0, cpu_ms: 0 };
+    const batch = failed === undefined ? undefined : { ...totals, failed };
+    const state = failed === 0 ? 'completed' : 'failed';
+    progress = withRunState({ ...progress, runs: run }, run, `t${run}`, state, batch);
+    return progress.hasWorsened === true;
+  };
+  assert.deepEqual([1, 1, 2, 2, undefined, undefined, 0, 3].map(hasWorsened), [
+    ...[false, false, true, false],
+    ...[true, false, false, false],
+  ]);
+});

@@ -5,8 +5,10 @@
 
 import { Cron } from 'croner';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import type { BatchSummary } from '../../../domain/tasks/outcome.ts';
 import type { missedRuns, overlaps } from '../../../domain/tasks/schedule-options.ts';
 import { isTerminal, type TaskState } from '../../../domain/tasks/states.ts';
+import { counted } from '../../../lib/counted-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -45,6 +47,10 @@ export interface ScheduleProgress {
   readonly owed?: { readonly sinceAt: number; readonly runs: number } | undefined;
   /** The last run that failed or timed out, until a later one succeeds. */
   readonly failedTaskId?: string | undefined;
+  /** The number of items that have failed in that run, if it was a batch that ran to its end. */
+  readonly failedItems?: number | undefined;
+  /** That run has failed in more ways than the run before it, which had failed too. */
+  readonly hasWorsened?: boolean | undefined;
 }
 
 /**
@@ -126,12 +132,21 @@ export function withRunState(
   run: number,
   taskId: string,
   state: TaskState,
+  batch?: BatchSummary,
 ): ScheduleProgress {
   const next = run === progress.runs ? { ...progress, last: { taskId, state } } : progress;
   // With overlapping runs, an older one can end last.
   if (run < progress.runs && progress.last && isTerminal(progress.last.state)) return next;
-  if (state === 'completed') return { ...next, owed: undefined, failedTaskId: undefined };
-  return state === 'failed' || state === 'timeout' ? { ...next, failedTaskId: taskId } : next;
+  const { failedItems: before, hasWorsened: _, ...rest } = next;
+  if (state === 'completed') return { ...rest, owed: undefined, failedTaskId: undefined };
+  if ((state !== 'failed' && state !== 'timeout') || taskId === progress.failedTaskId) return next;
+  const hasWorsened = before !== undefined && (batch === undefined || batch.failed > before);
+  return {
+    ...rest,
+    failedTaskId: taskId,
+    ...(batch && { failedItems: batch.failed }),
+    ...(hasWorsened && { hasWorsened }),
+  };
 }
 
 /** How long a due run may wait, or be skipped, before that counts as a problem. The same as for backups. */
@@ -140,11 +155,12 @@ const overdueMs = 6 * 3_600_000;
 /** Describes why the schedule's latest due run has not succeeded. Null if it has, or is still on time. */
 export function problemOf(
   { id, isPaused }: ScheduleRecord,
-  { last, owed, failedTaskId }: ScheduleProgress,
+  { last, owed, failedTaskId, failedItems }: ScheduleProgress,
   wallMs: number,
 ): string | null {
   if (isPaused) return null;
-  if (failedTaskId !== undefined) return `its last run failed; see: muster logs ${failedTaskId}`;
+  const failure = failedItems ? `${counted(failedItems, 'item')} of its last run` : 'its last run';
+  if (failedTaskId !== undefined) return `${failure} failed; see: muster logs ${failedTaskId}`;
   if (owed === undefined || wallMs - owed.sinceAt < overdueMs) return null;
   // A long run is late only once the next one is due.
   if (owed.runs === 1 && last?.state === 'running') return null;
@@ -158,4 +174,6 @@ export interface ScheduleHealth {
   readonly name: string;
   /** See `problemOf`. */
   readonly problem: string | null;
+  /** The run that has added failures to a lasting problem, whose alert would hide them. */
+  readonly worsenedIn?: string | undefined;
 }

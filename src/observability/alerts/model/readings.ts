@@ -124,7 +124,7 @@ export function readingsOf(
     ),
     ...(inputs.pools ?? []).map(poolReading),
     ...inputs.services.flatMap((service) => serviceReadings(service, inputs.isStarting)),
-    ...(inputs.schedules ?? []).map(scheduleReading),
+    ...(inputs.schedules ?? []).flatMap(scheduleReadings),
     ...inputs.certificates.map(certificateReading),
     ...(inputs.ca ? [caReading(inputs.ca)] : []),
   ];
@@ -297,8 +297,8 @@ function serviceReadings(service: ServiceHealth, isStarting: boolean): Reading[]
   ];
 }
 
-function scheduleReading({ id, name, problem }: ScheduleHealth): Reading {
-  return {
+function scheduleReadings({ id, name, problem, worsenedIn }: ScheduleHealth): readonly Reading[] {
+  const reading: Reading = {
     rule: 'schedule_failed',
     subject: id,
     node: null,
@@ -306,6 +306,9 @@ function scheduleReading({ id, name, problem }: ScheduleHealth): Reading {
     value: Number(problem !== null),
     text: printable(`the schedule ${name}${problem === null ? ' is on time' : `: ${problem}`}`),
   };
+  if (worsenedIn === undefined) return [reading];
+  const text = printable(`the schedule ${name} has new failures: ${problem}`);
+  return [reading, { ...reading, subject: `${id}/${worsenedIn}`, text }];
 }
 
 function certificateReading({

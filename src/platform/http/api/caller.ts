@@ -8,6 +8,7 @@ import {
   scopesAllow,
   userOfActor,
 } from '../../../domain/roles.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { RequestContext } from '../../../lib/request-context.ts';
 
@@ -16,6 +17,16 @@ export type Principal = NamedPrincipal & {
   /** Identifies the holder of the name `actor`. It never changes, and a later holder has another id. */
   readonly id: string;
 };
+
+/** Limits the coordinator of a batch in a share, which otherwise acts as the owner of the batch. */
+export interface BatchScope {
+  /** The id of the coordinator's task. */
+  readonly coordinator: string;
+  /** The only spec that it can submit. */
+  readonly spec: TaskSpec;
+  /** Whether a task or job array belongs to the batch. */
+  covers(id: string): boolean;
+}
 
 /** A principal whose ids have not been looked up yet. */
 export type NamedPrincipal =
@@ -33,6 +44,7 @@ export type NamedPrincipal =
       readonly scopes?: readonly Scope[] | undefined;
       /** Set if the key is the token of this task's current attempt. */
       readonly taskId?: string;
+      readonly batch?: BatchScope;
     }
   /** A console session. */
   | {
@@ -96,6 +108,10 @@ export function userOf({
   readonly principal: NamedPrincipal | null;
 }): string | null {
   return principal?.kind === 'key' || principal?.kind === 'session' ? principal.user : null;
+}
+
+export function batchScopeOf({ principal }: AuthenticatedCaller): BatchScope | undefined {
+  return principal.kind === 'key' ? principal.batch : undefined;
 }
 
 /** Throws UNAUTHENTICATED. */

@@ -17,7 +17,11 @@ import { displayName, ownedBy } from '../../../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../../../lib/wall-time.ts';
 import { PortableNames } from '../../../../lib/zip.ts';
 import type { Call } from '../../../../platform/controller.ts';
-import type { AuthenticatedCaller } from '../../../../platform/http/api/caller.ts';
+import {
+  type AuthenticatedCaller,
+  type BatchScope,
+  batchScopeOf,
+} from '../../../../platform/http/api/caller.ts';
 import {
   type Input,
   type Operations,
@@ -152,7 +156,8 @@ export class ArrayOperations {
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
     list: (page, { caller }) => {
-      const { items, total } = pageOf(this.#deps.arrays.all.toReversed(), page);
+      const all = this.#deps.arrays.all.filter((it) => this.#deps.access.isInScope(caller, it));
+      const { items, total } = pageOf(all.toReversed(), page);
       return { items: items.map((array) => this.viewFor(caller, array)), total };
     },
     show: ({ id }, { caller }) => {
@@ -162,13 +167,21 @@ export class ArrayOperations {
       const array = named ?? this.#find(id);
       return { ...this.viewFor(caller, array), is_owner: this.#deps.access.owns(caller, array) };
     },
-    submit: async (submission, { caller, commit }) => {
+    submit: async (requested, { caller, commit }) => {
       const { arrays, access } = this.#deps;
+      const batch = batchScopeOf(caller);
+      const submission = batch ? confinedSubmission(batch, requested) : requested;
       const { idempotency_key: key = null } = submission;
-      const existing = arrays.all.find((one) => one.key === key && access.owns(caller, one));
+      const existing = arrays.all.find(
+        (one) => one.key === key && access.owns(caller, one) && access.isInScope(caller, one),
+      );
       if (key !== null && existing !== undefined) return this.#view(existing);
       const { request } = caller;
-      const array = { ...(await this.#newRecord(caller, submission)), ...(request && { request }) };
+      const array = {
+        ...(await this.#newRecord(caller, submission)),
+        ...(request && { request }),
+        ...(batch && { coordinator: batch.coordinator }),
+      };
       const warnings = this.#warnings(caller, array, submission.each_node);
       const page = array.isStreamed ? itemsOf(submission.items ?? []) : undefined;
       const added = await arrays.add(array, commit, page);
@@ -278,6 +291,7 @@ export class ArrayOperations {
     },
     retry: async ({ id, inputs = [], ...changes }, { caller, commit }) => {
       const before = this.#findForUpdate(caller, id);
+      if (before.coordinator !== undefined) throw partOfBatch(before);
       const gone = await findLostOutputs(this.#deps, before, this.#deps.arrays.progressOf(before));
       const updated = await this.#withInputs(caller, before, inputs);
       const array = this.#find(before.id);
@@ -563,6 +577,7 @@ export class ArrayOperations {
   #findForUpdate(caller: AuthenticatedCaller, id: string): ArrayRecord {
     const array = this.#find(id);
     this.#deps.access.require(caller, 'array.manage', array);
+    if (!this.#deps.access.isInScope(caller, array)) throw noSuch('array', id, []);
     return array;
   }
 
@@ -694,7 +709,24 @@ function checkNumbering(submission: Submission): void {
 /** The schema describes `ArrayItem`, and only the wire type is read-only. Nothing changes an item. */
 const itemsOf = (items: NonNullable<Submission['items']>) => items as readonly ArrayItem[];
 
-function rejectUnsupportedSpec({ stdin, lifetime }: TaskSpec): void {
+/** A coordinator chooses the items and their files. Everything else is as its owner has submitted it. */
+function confinedSubmission({ spec }: BatchScope, requested: Submission): Submission {
+  const { inputs = [] } = spec;
+  const added = requested.spec.inputs?.filter(({ path }) => !inputs.some((it) => it.path === path));
+  const { array: _array, each_node: _each, ...others } = requested;
+  return { ...others, spec: added?.length ? { ...spec, inputs: [...inputs, ...added] } : spec };
+}
+
+function partOfBatch({ id, coordinator }: ArrayRecord): MusterError {
+  return new MusterError('CONFLICT', `${id} is part of a batch in a share`, {
+    details: 'only the task of that batch can save its results',
+    suggestion: `run the batch again: muster tasks retry ${coordinator}`,
+  });
+}
+
+function rejectUnsupportedSpec({ stdin, lifetime, share_batch: batch }: TaskSpec): void {
+  if (batch)
+    throw invalid('a job array cannot have share_batch', 'submit it to POST /api/v1/tasks');
   if (stdin === 'stream') {
     throw invalid('a job array cannot stream standard input', 'pass the data as a file in inputs');
   }

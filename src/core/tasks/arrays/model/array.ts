@@ -58,6 +58,8 @@ export interface ArrayRecord extends Owned {
   readonly lost?: { readonly repeats: number; readonly indexes: readonly number[] };
   /** Idempotency key of the submission, or null if it had none. */
   readonly key: string | null;
+  /** The task that has submitted the array for a batch in a share. */
+  readonly coordinator?: string;
   /** The request that submitted the array. */
   readonly request?: RequestContext;
 }

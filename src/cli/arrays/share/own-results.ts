@@ -1,0 +1,88 @@
+/**
+ * Lists the files that a batch has written, so that its patterns never match them. The record for `--reuse`
+ * is not enough: it lacks the files of failed items, and may lose entries.
+ *
+ * `.muster/results/NAME.LISTS.COMMAND` is named after three hashes. A batch reads every list that has one of
+ * its own three, so it keeps its results when it is edited, but can process those of an unrelated batch.
+ */
+import { hash } from 'node:crypto';
+import * as fs from 'node:fs';
+import { posix } from 'node:path';
+import { ownDirectoryName } from '../../../client/partial-files.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { textOfPath } from '../../../lib/byte-names.ts';
+import type { Exclusions } from './patterns.ts';
+
+const listsIn = (directory: string) => posix.join(directory, ownDirectoryName, 'results');
+
+export class OwnResults implements Exclusions {
+  readonly #keys: readonly string[];
+  readonly #destination: string;
+  /** Relative to the current directory, and escaped as in byte-names.ts. */
+  readonly #found = new Set<string>();
+  readonly #loaded = new Set<string>();
+  /** The content of the batch's own list. */
+  #listed: Set<string> | undefined;
+
+  /** @param destination The directory that receives the results. It has Muster's own directory. */
+  constructor({ name, command, share_batch: batch }: TaskSpec, destination: string) {
+    this.#keys = [name ?? batch?.lists, batch?.lists, command].map((part) =>
+      hash('sha256', JSON.stringify(part)).slice(0, 16),
+    );
+    this.#destination = destination;
+  }
+
+  load(directory: string): void {
+    const lists = listsIn(directory);
+    if (this.#loaded.has(directory) || !isReadable(lists)) return;
+    this.#loaded.add(directory);
+    const prefix = directory && textOfPath(directory);
+    for (const name of fs.readdirSync(lists))
+      if (
+        name.split('.').some((key, at) => key === this.#keys[at]) &&
+        isReadable(`${lists}/${name}`)
+      )
+        for (const path of readList(`${lists}/${name}`)) this.#found.add(prefix + path);
+  }
+
+  has(path: string): boolean {
+    return this.#found.has(path.includes('\\') ? textOfPath(path) : path);
+  }
+
+  /**
+   * Adds paths in the destination, and returns when they would survive a power cut. A final slash covers a
+   * whole directory.
+   */
+  add(paths: readonly string[]): void {
+    const lists = listsIn(this.#destination);
+    const file = `${lists}/${this.#keys.join('.')}`;
+    const listed = (this.#listed ??= new Set(fs.existsSync(file) ? readList(file) : []));
+    const added = paths.filter((path) => !listed.has(path) && listed.add(path));
+    if (added.length === 0) return;
+    fs.mkdirSync(lists, { recursive: true });
+    const { O_APPEND, O_CREAT, O_NOFOLLOW, O_WRONLY } = fs.constants;
+    const fd = fs.openSync(file, O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW, 0o600);
+    try {
+      fs.writeFileSync(fd, added.map((path) => `\0${path}\n`).join(''));
+      fs.fsyncSync(fd);
+    } finally {
+      fs.closeSync(fd);
+    }
+  }
+}
+
+/** A list that another account has written is private. */
+function isReadable(path: string): boolean {
+  try {
+    fs.accessSync(path, fs.constants.R_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/** An entry starts with NUL and ends with a line break, so an interrupted write adds no wrong path. */
+function readList(file: string): readonly string[] {
+  const entries = fs.readFileSync(file, 'utf8').split('\0');
+  return entries.filter((it) => it.endsWith('\n')).map((it) => it.slice(0, -1));
+}

@@ -1,0 +1,124 @@
+/** Expands the patterns of a batch in the current directory, like a shell with `globstar` and `nullglob`. */
+import { type Dirent, readdirSync } from 'node:fs';
+import { ownDirectoryName } from '../../../client/partial-files.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { isPattern } from '../../../domain/tasks/share-batch.ts';
+import { errorText, MusterError } from '../../../lib/errors.ts';
+import {
+  followPatterns,
+  isFullyMatched,
+  literalNames,
+  type PatternState,
+  startPatterns,
+} from '../../../lib/glob.ts';
+import { statOf } from '../../tasks/implied-inputs.ts';
+
+/** The thumbnails, recycle bins and snapshots of Synology and QNAP. No wildcard matches them. */
+const systemDirectories = new Set([
+  ...['@eaDir', '#recycle', '#snapshot'],
+  ...['@Recycle', '@Recently-Snapshot', 'lost+found'],
+]);
+
+export interface Exclusions {
+  /** Called for each directory that has Muster's own, before its entries are tested. */
+  load(directory: string): void;
+  /** @param path A directory has a final slash. */
+  has(path: string): boolean;
+}
+
+export interface Expansion {
+  readonly values: readonly string[];
+  /** Describes the entries that may match, but cannot be items. */
+  readonly problems: readonly string[];
+}
+
+/**
+ * Replaces each pattern with the files that it matches, in the order of their names. A pattern with a final
+ * slash matches directories instead. A file that several patterns match is listed once.
+ */
+export function expandWords(words: readonly string[], excluded: Exclusions): Expansion {
+  const problems = new Set<string>();
+  const matched = new Set<string>();
+  const values = words.flatMap((word) => {
+    if (!isPattern(word)) return word;
+    const paths = findMatches(word, excluded, problems);
+    return words.length === 1 ? paths : paths.filter((it) => !matched.has(it) && matched.add(it));
+  });
+  return { values, problems: [...problems] };
+}
+
+function findMatches(pattern: string, excluded: Exclusions, problems: Set<string>): string[] {
+  const wantsDirectories = pattern.endsWith('/');
+  const found: string[] = [];
+  const effort = { steps: 0 };
+
+  function visit(directory: string, states: readonly PatternState[]): void {
+    const entries = entriesOf(directory, problems);
+    if (entries.some(({ name }) => name === ownDirectoryName)) excluded.load(directory);
+    const literals = new Set(states.flatMap((it) => [...(literalNames([it]) ?? [])]));
+    for (const entry of entries) {
+      const { name } = entry;
+      const next = name === ownDirectoryName ? [] : followPatterns(states, name, effort);
+      if (next.length === 0) continue;
+      const isMatch = next.some(isFullyMatched);
+      if (!isMatch && entry.isFile()) continue;
+      const path = directory + name;
+      const target = entry.isSymbolicLink() || name.includes('\uFFFD') ? statOf(path) : entry;
+      if (target === undefined) {
+        const cause = entry.isSymbolicLink() ? 'a link to a missing file' : 'not named in UTF-8';
+        if (isMatch || entry.isDirectory()) problems.add(`${path} is ${cause}`);
+      } else if (target.isFile()) {
+        if (isMatch && !wantsDirectories && !excluded.has(path)) found.push(path);
+      } else if (target.isDirectory() && !excluded.has(`${path}/`)) {
+        if (systemDirectories.has(name) && !literals.has(name)) continue;
+        if (isMatch && wantsDirectories) found.push(path);
+        const open = next.flatMap(withoutEnd);
+        // A link could lead back to its own directory.
+        if (open.length > 0 && (entry.isDirectory() || literals.has(name))) visit(`${path}/`, open);
+      }
+    }
+  }
+
+  // `startPatterns` drops a final `**`, because a directory among the outputs includes its content.
+  const patterns = expandBraces(pattern).map((it) => it.replace(/(?<=^|\/)\*\*\/?$/, '**/*'));
+  visit('', startPatterns(patterns));
+  // A command would take such a name for an option.
+  return found.sort().map((path) => (path.startsWith('-') ? `./${path}` : path));
+}
+
+function withoutEnd({ parts, at }: PatternState): PatternState | [] {
+  const open = at.filter((index) => index < parts.length);
+  return open.length > 0 ? { parts, at: open } : [];
+}
+
+function entriesOf(directory: string, problems: Set<string>): readonly Dirent[] {
+  try {
+    return readdirSync(directory || '.', { withFileTypes: true });
+  } catch (error) {
+    if (directory === '')
+      throw new MusterError('PERMISSION_DENIED', 'cannot read the directory of the batch', {
+        details: errorText(error),
+        suggestion: 'check its Unix permissions; see docs/guides/storage.md',
+      });
+    problems.add(`${directory} cannot be read`);
+    return [];
+  }
+}
+
+/** Turns `*.{jpg,png}` into two patterns. */
+function expandBraces(pattern: string): readonly string[] {
+  const patterns = new Set([pattern]);
+  // The loop also visits the patterns that it adds.
+  for (const text of patterns) {
+    const [, before, choices, after] = /^(.*?)\{([^{}]*,[^{}]*)\}(.*)$/s.exec(text) ?? [];
+    if (choices === undefined) continue;
+    patterns.delete(text);
+    for (const choice of choices.split(',')) patterns.add(`${before}${choice}${after}`);
+    if (patterns.size > taskLimits.batchWordsMax)
+      throw new MusterError(
+        'INVALID_ARGUMENT',
+        `the braces in ${pattern} give more than ${taskLimits.batchWordsMax} patterns`,
+      );
+  }
+  return [...patterns];
+}
