@@ -13,7 +13,6 @@ import {
 import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { ReadAhead } from '../../client/read-ahead.ts';
-import { handoverBytesMin } from '../../core/task-files/model/handover.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { shellWords } from '../../lib/command-text.ts';
@@ -57,7 +56,6 @@ export interface DownloadObserver {
 
 export class ArrayDownload {
   readonly #cli: Cli;
-  readonly #client: MusterClient;
   readonly #options: ArrayFetchOptions;
   readonly #downloads: Downloads;
   readonly #recorder: Recorder | undefined;
@@ -80,7 +78,6 @@ export class ArrayDownload {
   constructor(cli: Cli, client: MusterClient, id: string, options: ArrayFetchOptions) {
     const { directory, plan, skipped, patterns } = options;
     this.#cli = cli;
-    this.#client = client;
     this.#options = options;
     this.#downloads = new Downloads(cli, client, id, directory);
     this.#unclaimed = skipped;
@@ -110,9 +107,10 @@ export class ArrayDownload {
         .map(({ path, size_bytes: sizeBytes }) => ({
           key: `${task.id} ${path}`,
           sizeBytes,
-          open: () => this.#client.readOutput(task.id, path),
+          open: () => this.#downloads.open(task, path),
         }));
     });
+    this.#ahead[Symbol.dispose]();
     this.#ahead = new ReadAhead(expected);
   }
 
@@ -159,6 +157,7 @@ export class ArrayDownload {
 
   /** Call this when no further result will be added, also after a failure. */
   async finish(): Promise<void> {
+    this.#ahead[Symbol.dispose]();
     await this.#downloads.finish();
     await this.#recorder?.save();
   }
@@ -234,11 +233,8 @@ export class ArrayDownload {
     const read = async (path: string) => {
       const content = contents.get(path);
       if (content !== undefined) return Readable.from([Buffer.from(content, 'base64')]);
-      const isLarge = task.outputs.some((file) => file.size_bytes >= handoverBytesMin);
-      return (
-        (await this.#ahead.take(`${task.id} ${path}`)) ??
-        (await this.#client.readOutput(task.id, path, isLarge ? this.#cli.openHandover : undefined))
-      );
+      const ahead = await this.#ahead.take(`${task.id} ${path}`);
+      return ahead ?? (await this.#downloads.open(task, path));
     };
     return await this.#downloads
       .outputs(task, { ...place, selection, read, appended })

@@ -1,15 +1,19 @@
 /** Tests that the uploads, tasks and downloads of a batch overlap, on a node with a small disk. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
+import { promisify } from 'node:util';
+import { musterCommand } from '../../../../tests/support/muster-program.ts';
 import { createSmallDisk, smallDiskSkipReason } from '../../../../tests/support/small-disk.ts';
 import { until } from '../../../../tests/support/until.ts';
 import type { JobArrayView } from '../../../core/tasks/arrays/api.ts';
-import { runCli, startCli } from '../../testing.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import { cliEnvironment, runCli, startCli } from '../../testing.ts';
 
 const diskMiB = 96;
 const quotaMiB = 8;
@@ -154,6 +158,18 @@ describe('a streamed batch', { skip: smallDiskSkipReason }, () => {
     await succeed(['retry', id, '--update-inputs'], directory);
     await succeed(['fetch', id, '--follow'], directory);
     assert.equal(fs.readFileSync(join(directory, '4.bin.out'), 'utf8'), '3\n');
+  });
+
+  test('one progress line counts the items, the upload and the download while they overlap', async () => {
+    await newUser('watching');
+    // The files exceed the quota, so results arrive before the last input leaves.
+    const { directory, names, assertConverted } = collection(30, 600_000);
+    const line = shellWords([...musterCommand, 'map', command, ':::', ...names]);
+    const env = { ...cliEnvironment(optionsIn(directory, user)), SHELL: '/bin/sh' };
+    const terminal = ['-qec', `stty cols 120 rows 24; ${line}`, '/dev/null'];
+    const { stdout } = await promisify(execFile)('script', terminal, { cwd: directory, env });
+    assert.match(stdout, /\] \d\d? % \d+ of 30, uploaded \d\d? %, downloaded [\d.]+ [KM]iB/);
+    assertConverted();
   });
 
   test('a collection that is larger than the disk runs in the foreground', async () => {
