@@ -155,7 +155,7 @@ export function assignedSpec({ spec, group }: Pick<TaskRecord, 'spec' | 'group'>
 /**
  * Returns the name of the tasks that may share a sandbox with this attempt: those of one job array, between
  * two retries of that array. A task's second attempt gets its own sandbox, as does a result that is to be
- * reused or verified.
+ * verified.
  */
 export function seriesOf({
   group,
@@ -164,7 +164,7 @@ export function seriesOf({
   spec,
 }: Pick<TaskRecord, 'group' | 'attempt' | 'givenBack' | 'spec'>): string | undefined {
   const isRetry = attempt - givenBack > 1;
-  const needsOwn = spec.fresh_sandbox || spec.reuse || (spec.verify ?? spec.nodes) !== undefined;
+  const needsOwn = spec.fresh_sandbox || (spec.verify ?? spec.nodes) !== undefined;
   if (group?.index === undefined || isRetry || needsOwn) return undefined;
   return group.generation > 0 ? `${group.id}.${group.generation}` : group.id;
 }
