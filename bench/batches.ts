@@ -10,7 +10,7 @@ import { buildMuster } from './support/executable.ts';
 import { median, spread } from './support/median.ts';
 import { startPair } from './support/node.ts';
 import { record } from './support/results.ts';
-import { sshConfig } from './support/ssh.ts';
+import { linkAddresses, startSlowLink } from './support/slow-link.ts';
 
 const execute = promisify(execFile);
 const rounds = 3;
@@ -28,13 +28,20 @@ interface Row {
   readonly peer: string;
   /** The number of files that `out` must have afterwards. Default: one for each input. */
   readonly results?: number;
+  /** Limits the link, so that the files take as long in each direction as this script takes locally. */
+  readonly pace?: string;
 }
 
 const convert = "'tr a-m n-z <{} >out/{/}'";
-const mapOn = (node: string) => `muster map -j2 --on ${node} ${convert} ::: in/*`;
-const rsync = 'rsync -a --fsync --rsh "$SSH"';
+const compress = "'xz <{} >out/{/}'";
+const locally = (command: string) => `parallel -j2 ${command} ::: in/*`;
+const mapOn = (node: string, command = convert) =>
+  `muster map -j2 --on ${node} ${command} ::: in/*`;
+const rsync = 'rsync -a --rsh "$SSH"';
 const fillRemote = `${rsync} in/ "rig:$REMOTE/out"`;
 const pull = `${rsync} "rig:$REMOTE/out/" out`;
+const overSsh = (command: string) =>
+  `${rsync} in "rig:$REMOTE" && $SSH rig "cd $REMOTE && mkdir out && ${locally(command)}" && ${pull}`;
 const sizes = {
   '1 kB': [1000, 1000],
   '200 kB': [400, 200_000],
@@ -54,7 +61,7 @@ const rows: readonly Row[] = [
     min,
     files: sizes[size],
     own: mapOn('nas'),
-    peer: `parallel -j2 ${convert} ::: in/*`,
+    peer: locally(convert),
   })),
   ...(
     [
@@ -64,12 +71,13 @@ const rows: readonly Row[] = [
   ).flatMap(([size, transferMin, rsyncMin]) => {
     const work = `\`muster map\` over files of ${size} on another node`;
     const common = { work, files: sizes[size], own: mapOn('rig') };
-    const remoteBatch = `cd $REMOTE && mkdir out && parallel -j2 ${convert} ::: in/*`;
     return [
       {
         ...common,
         peerName: '`parallel --transferfile --return`',
         min: transferMin,
+        // This peer takes long for each file.
+        files: [Math.min(150, sizes[size][0]), sizes[size][1]] as const,
         preparePeer: 'mkdir "$REMOTE/out"',
         peer: `parallel -j2 --ssh "$SSH" -S rig --wd "$REMOTE" --transferfile {} --return 'out/{/}' ${convert} ::: in/*`,
       },
@@ -77,10 +85,19 @@ const rows: readonly Row[] = [
         ...common,
         peerName: 'rsync, GNU parallel and rsync',
         min: rsyncMin,
-        peer: `${rsync} in "rig:$REMOTE" && $SSH rig "${remoteBatch}" && ${pull}`,
+        peer: overSsh(convert),
       },
     ];
   }),
+  {
+    work: '`muster map` of xz over files of 500 kB, on a link that takes as long as xz in each direction',
+    peerName: 'rsync, GNU parallel and rsync',
+    min: 2,
+    files: [48, 500_000],
+    pace: locally(compress),
+    own: mapOn('rig', compress),
+    peer: overSsh(compress),
+  },
   {
     work: '`muster map` with 20 kB of stdout for each item',
     peerName: 'GNU parallel',
@@ -133,16 +150,36 @@ const rows: readonly Row[] = [
   },
 ];
 
+const sshConfigOf = (directory: string) => `HostName ${linkAddresses.far}
+IdentityFile ${directory}/key
+UserKnownHostsFile /dev/null
+StrictHostKeyChecking no
+ControlMaster auto
+ControlPath ${directory}/ssh
+ControlPersist 2
+LogLevel error
+`;
+
 /**
  * Times batches of files in turns with GNU parallel and rsync. It needs root. `MUSTER_BENCH_ROWS` is a
  * regular expression that selects rows.
  */
 export async function run(): Promise<void> {
-  await ensurePackages(['bubblewrap', 'openssh-client', 'openssh-server', 'parallel', 'rsync']);
+  await ensurePackages([
+    'bubblewrap',
+    'iproute2',
+    'openssh-client',
+    'openssh-server',
+    'parallel',
+    'rsync',
+  ]);
   await using cleanup = new AsyncDisposableStack();
   const top = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   cleanup.defer(() => rmSync(top, { recursive: true }));
-  const { nas } = await startPair(cleanup, { MUSTER_BACKUPS_FILES_MAX: '0' });
+  await execute('ssh-keygen', ['-t', 'ed25519', '-N', '', '-f', join(top, 'key')]);
+  const { enter, setRate } = await startSlowLink(cleanup, top);
+  const network = { ...linkAddresses, enter };
+  const { nas } = await startPair(cleanup, { MUSTER_BACKUPS_FILES_MAX: '0' }, network);
   const env = {
     PATH: '/usr/bin:/bin',
     HOME: top,
@@ -154,9 +191,7 @@ export async function run(): Promise<void> {
   };
   const shell = (script: string, cwd: string) =>
     execute('sh', ['-ec', `muster() { "$PROGRAM" "$@"; }\n${script}`], { env, cwd });
-  const sharing = `ControlMaster auto\nControlPath ${top}/ssh\nControlPersist 2\nLogLevel error\n`;
-  writeFileSync(join(top, 'config'), sshConfig(top) + sharing);
-  await shell("ssh-keygen -t ed25519 -N '' -f key", top);
+  writeFileSync(join(top, 'config'), sshConfigOf(top));
   // The first input starts a worker's helper processes.
   await shell(
     'for node in nas rig; do muster run --no-stdin --on $node --input config true; done',
@@ -188,6 +223,8 @@ export async function run(): Promise<void> {
   for (const row of rows.filter(({ work }) => selected.test(work))) {
     const { work, peerName, min } = row;
     const ratios = [];
+    const [count, meanBytes] = row.files;
+    setRate(row.pace ? (count * meanBytes * 1000) / (await timed(row, row.pace)) : undefined);
     for (let round = 0; round < rounds; round++) {
       const peerMs = await timed(row, row.peer, row.preparePeer);
       const ms = await timed(row, row.own, row.prepare);

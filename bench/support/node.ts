@@ -21,16 +21,20 @@ export interface BenchNode {
 
 /**
  * Starts a node and waits until it is ready. Set `MUSTER_HOME` in `env` to reuse a data directory.
+ * @param prefix A command that executes the daemon, such as `nsenter`.
  */
 export async function startNode(
   bind: string,
   env: Record<string, string> = {},
+  prefix: readonly string[] = [],
 ): Promise<BenchNode> {
   const home = env['MUSTER_HOME'] ?? mkdtempSync(join(tmpdir(), 'muster-bench-'));
   chmodSync(home, 0o711);
+  const [program, ...args] = [...prefix, givenExecutable ?? process.execPath];
   const child = spawn(
-    givenExecutable ?? process.execPath,
+    program,
     [
+      ...args,
       ...(givenExecutable === undefined
         ? subprocessArguments('__daemon', import.meta.resolve('../../src/main.ts'))
         : ['__daemon']),
@@ -65,12 +69,23 @@ export async function startNode(
   };
 }
 
+/** The addresses of the controller and the worker, and the `prefix` for the worker. */
+interface PairNetwork {
+  readonly near?: string;
+  readonly far?: string;
+  readonly enter?: readonly string[];
+}
+
 /** Starts a controller and a worker, which run until `cleanup` is disposed of. */
-export async function startPair(cleanup: AsyncDisposableStack, env: Record<string, string> = {}) {
-  const nas = await startNode('127.0.77.1', { ...env, MUSTER_NAME: 'nas' });
+export async function startPair(
+  cleanup: AsyncDisposableStack,
+  env: Record<string, string> = {},
+  { near = '127.0.77.1', far = '127.0.77.2', enter = [] }: PairNetwork = {},
+) {
+  const nas = await startNode(near, { ...env, MUSTER_NAME: 'nas' });
   cleanup.defer(() => nas.stop());
   const { code } = await nas.client.request('POST /join/codes');
-  const rig = await startNode('127.0.77.2', { ...env, MUSTER_NAME: 'rig', MUSTER_JOIN: code });
+  const rig = await startNode(far, { ...env, MUSTER_NAME: 'rig', MUSTER_JOIN: code }, enter);
   cleanup.defer(() => rig.stop());
   return { nas, rig };
 }

@@ -5,6 +5,8 @@ const bars = [
   ['Short commands / GNU parallel', /^`muster map`.* in the sandbox/],
   ['… with a read-only mount / GNU parallel', /^`muster map`.* read-only mount/],
   ['… with a 1 kB input and output / GNU parallel', /^`muster map`.* 1 kB input/],
+  ['Files of 200 kB / GNU parallel', /^`muster map` over files of 200 kB on one machine/],
+  ['Files of 3 MB / GNU parallel', /^`muster map` over files of 3 MB on one machine/],
   ['sbatch --array / Slurm', /^`sbatch --array`/],
   ['Python calls in batches / Ray', /^Python.* in batches/],
   ['HTTPS with HTTP/1.1 / HAProxy', /^Gateway.* a local replica/],
