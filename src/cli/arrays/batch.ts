@@ -74,11 +74,15 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
   };
 
   const current = new Map<number, RecordEntry>();
-  for (const element of plan && earlier ? call.elements : []) {
-    const entry =
-      plan && (await earlier?.find(plan, element, () => localFilesOf(sourcesOf(element))));
-    if (entry) current.set(element.index, entry);
-  }
+  const getsOnlyItsValues =
+    common.templates.length === 0 && !spec.sync && !(isShell && parseScript(call.script).isCode);
+  if (plan && earlier)
+    for (const element of call.elements) {
+      const entry =
+        (getsOnlyItsValues && earlier.findUntouched(plan, element)) ||
+        (await earlier.find(plan, element, () => localFilesOf(sourcesOf(element))));
+      if (entry) current.set(element.index, entry);
+    }
   await noteUpToDate(cli, current.size, call.elements.length, given.reuse === true);
   const skipped =
     earlier && given.reuse ? new SkippedItems(cli, earlier.record, current, tagOf) : undefined;

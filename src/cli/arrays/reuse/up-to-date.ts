@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { posix } from 'node:path';
 import { BatchRecord, type RecordEntry } from '../../../client/delivery/batch-record.ts';
-import { FileChecker, type FileState } from '../../../client/delivery/file-states.ts';
+import { FileChecker, type FileState, hasVersion } from '../../../client/delivery/file-states.ts';
 import type { Element } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { reuseIdentity, reuseObstacle } from '../../../core/tasks/receipts/model/reuse.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -57,6 +57,22 @@ export class EarlierResults {
   get edited(): ReadonlySet<string> {
     const entries = this.#entries.values().filter(({ recipe }) => recipe === this.#recipe);
     return new Set(entries.flatMap(({ edited = [] }) => edited));
+  }
+
+  /**
+   * A faster `find` for the usual item, which names exactly its files, and none of whose files was touched.
+   * Use it only if an item gets no other files. Returns undefined if `find` must decide.
+   */
+  findUntouched(plan: Omit<BatchPlan, 'inputs'>, element: Element): RecordEntry | undefined {
+    const entry = this.#entries.size > 0 ? this.#entries.get(keyOf(plan, element)) : undefined;
+    const { values } = element;
+    const isUntouched =
+      entry?.inputs.length === values.length &&
+      this.#packages?.has(entry.packages) !== false &&
+      entry.inputs.every((state, at) => state[0] === values[at] && hasVersion(state)) &&
+      entry.results.every((state) => hasVersion(state, this.#directory)) &&
+      (entry.stdout === undefined || this.record.readStdout(entry));
+    return isUntouched ? entry : undefined;
   }
 
   /**

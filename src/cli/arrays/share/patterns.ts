@@ -51,6 +51,10 @@ function findMatches(pattern: string, excluded: Exclusions, problems: Set<string
   const wantsDirectories = pattern.endsWith('/');
   const found: string[] = [];
   const effort = { steps: 0 };
+  // `startPatterns` drops a final `**`, because a directory among the outputs includes its content.
+  const patterns = expandBraces(pattern).map((it) => it.replace(/(?<=^|\/)\*\*\/?$/, '**/*'));
+  // The literal end of a pattern rules out most other files, at a fraction of the cost of a match.
+  const endings = patterns.map((it) => it.split(/[*?\]/]/).at(-1) ?? '');
 
   function visit(directory: string, states: readonly PatternState[]): void {
     const entries = entriesOf(directory, problems);
@@ -58,6 +62,7 @@ function findMatches(pattern: string, excluded: Exclusions, problems: Set<string
     const literals = new Set(states.flatMap((it) => [...(literalNames([it]) ?? [])]));
     for (const entry of entries) {
       const { name } = entry;
+      if (entry.isFile() && !endings.some((it) => name.endsWith(it))) continue;
       const next = name === ownDirectoryName ? [] : followPatterns(states, name, effort);
       if (next.length === 0) continue;
       const isMatch = next.some(isFullyMatched);
@@ -79,8 +84,6 @@ function findMatches(pattern: string, excluded: Exclusions, problems: Set<string
     }
   }
 
-  // `startPatterns` drops a final `**`, because a directory among the outputs includes its content.
-  const patterns = expandBraces(pattern).map((it) => it.replace(/(?<=^|\/)\*\*\/?$/, '**/*'));
   visit('', startPatterns(patterns));
   // A command would take such a name for an option.
   return found.sort().map((path) => (path.startsWith('-') ? `./${path}` : path));
