@@ -1,7 +1,9 @@
 /** Handlers for `muster shares`. */
 
+import { once } from 'node:events';
 import { realpath } from 'node:fs/promises';
 import { posix, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { ShareView } from '../../apps/shares/api.ts';
 import { remoteAccessOf } from '../../domain/nodes/served-shares.ts';
 import {
@@ -17,6 +19,9 @@ import type { Cli } from '../cli.ts';
 import { previewUnshare, readLending, updateLending } from '../lending/actions.ts';
 import { noteRemoval } from '../removal.ts';
 import type { View } from '../render/column.ts';
+
+/** How long `shares create` waits for the controller to list the share. */
+const listedMsMax = 5000;
 
 type Arguments = readonly string[];
 
@@ -145,6 +150,7 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     ...(serving && { serve: true, ...serving }),
   };
   const { rules, is_lent: isLent } = await updateLending(cli, { share: request }, node);
+  if (!isLent && name !== undefined) await untilListed(cli, path, name);
   const how = `${name === undefined ? '' : ` as ${name}`} with ${isWritable ? 'write' : 'read'} access`;
   await cli.showChanges(directoryView(rules), rules.directories ?? [], `shared ${path}${how}`);
   if (!isLent && !serving?.users && rules.open_directories?.includes(path))
@@ -163,6 +169,19 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
   if (rules.single_writer_directories?.includes(path)) await cli.note(singleWriterNote);
   else if (request.no_locks && remoteAccessOf(rules, path) !== 'write')
     await cli.note(unlockedNote);
+}
+
+/**
+ * A node reports its shares after it has responded, so the next line of a script could miss a new one. Never
+ * rejects, because a share needs neither a login nor a controller.
+ */
+async function untilListed(cli: Cli, path: string, name: string): Promise<void> {
+  const signal = AbortSignal.timeout(listedMsMax);
+  const poll = async () => {
+    while (!(await cli.request('GET /shares')).some((it) => it.path === path && it.name === name))
+      await delay(50, undefined, { signal });
+  };
+  await Promise.race([poll(), once(signal, 'abort')]).catch(() => {});
 }
 
 function onNode(directory: string): string {
