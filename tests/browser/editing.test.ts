@@ -4,8 +4,10 @@ import { chmod, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { connect } from '../../src/client/connect.ts';
+import { nodeSocketPath } from '../../src/lib/data-directory.ts';
 import { until } from '../support/until.ts';
-import { viewerLink } from './muster-home.ts';
+import { startMuster, viewerLink } from './muster-home.ts';
 import { nextFrame, overflowFindings, showPath } from './page-checks.ts';
 import { openConsole, openPage } from './test-browser.ts';
 
@@ -273,6 +275,64 @@ test('a share shows its users, and its removal names the service that would not 
   await button('Remove…').click();
   await dialog.getByText('belongs to the project wiki').waitFor();
   await confirm('Cancel');
+});
+
+test('the controller frees a region only for a caller who may free it', async (t) => {
+  const socketPath = nodeSocketPath(muster.home);
+  const callerNamed = async (name: string) => {
+    const { key: apiKey } = await list('keys', 'create', '--name', name, '--role', 'submitter');
+    const client = await connect({ socketPath, apiKey });
+    t.after(() => client.close());
+    return client;
+  };
+  const ann = await callerNamed('ann');
+  const bob = await callerNamed('bob');
+  const { handle } = await ann.request('POST /memory/regions', { size_bytes: 4096 });
+  await assert.rejects(bob.request('POST /memory/regions/free', { handle }));
+  assert.equal((await ann.memory.stat(handle)).size, 4096);
+  await ann.request('POST /memory/regions/free', { handle });
+  await assert.rejects(ann.memory.stat(handle), { code: 'NOT_FOUND' });
+});
+
+test('undoing a used join code names its node, and needs consent for the data on it', async (t) => {
+  const { code } = await list('nodes', 'invite');
+  const pi = await startMuster('127.0.6.64', code, { MUSTER_NAME: 'pi' });
+  t.after(() => pi.stop());
+  await pi.started();
+  await until('the node has a volume', () =>
+    muster.muster('volumes', 'create', 'scans', '--on', 'pi'),
+  );
+  await muster.muster('mem', 'alloc', '1m', '--persist', '--on', 'pi');
+  await until('the node has reported its region', async () => {
+    const client = await connect({ socketPath: nodeSocketPath(muster.home) });
+    const { loses } = await client
+      .request('GET /nodes/:id/removal', { id: 'pi' })
+      .finally(() => client.close());
+    return loses.length === 2;
+  });
+  await showPath(page, '/settings/join');
+  await page.getByRole('row', { name: / pi / }).getByRole('button', { name: 'Undo…' }).click();
+  for (const loss of ['the volume scans', '1 persistent memory region'])
+    await dialog.getByText(loss).waitFor();
+  await dialog.getByLabel('Type pi to confirm').fill('pi');
+  assert.ok(await button('Undo').isDisabled());
+  await dialog.getByLabel('Accept the loss').check();
+  await assertFitsPhone();
+  await confirm('Undo');
+  await dialog.waitFor({ state: 'detached' });
+  await showPath(page, '/settings/audit');
+  await page.getByRole('row', { name: /node\.remove pi .*the volume scans/ }).waitFor();
+});
+
+test('a further device gets a link that signs its browser in', async () => {
+  await showPath(page, '/settings');
+  await button('Add a device').click();
+  await confirm('Invite');
+  const link = await dialog.getByText('/signin?token=').innerText();
+  await confirm('Done');
+  const device = await openPage(browser, link, pageErrors);
+  await device.getByRole('button', { name: 'Sign out' }).waitFor();
+  await device.context().close();
 });
 
 test('the quick filters fit next to the form on a laptop', async () => {

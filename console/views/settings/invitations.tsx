@@ -81,6 +81,7 @@ function Revoke({
       label="Undo…"
       title={`Undo invitation ${id}, which was used from ${sanitise(usedFrom)}?`}
       action="Undo"
+      {...(node !== null && { name: sanitise(node) })}
       onClosed={onClosed}
       preview={(signal) => request(`GET ${path}/removal`, { id }, { signal })}
       remove={(acceptance) =>
