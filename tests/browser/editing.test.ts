@@ -175,7 +175,9 @@ test('labels, regions and empty volumes have controls', async () => {
     async () => (await dialog.getByLabel('Node').inputValue()) === name,
   );
   await confirm('Create');
-  await page.getByRole('table', { name: 'Volumes and caches' }).getByText('photos').waitFor();
+  await dialog.waitFor({ state: 'detached' });
+  await page.getByRole('row', { name: /^photos / }).waitFor();
+  assert.equal((await list('volumes', 'list')).length, 1);
   await showPath(page, '/usage?by=node');
   await page.getByRole('row', { name: /^Total/ }).waitFor();
   await assertFitsPhone();

@@ -134,7 +134,7 @@ async function choicesOf(form: Locator): Promise<readonly Choice[]> {
     if ((await control.getAttribute('type')) === 'checkbox') choices.push([label, null]);
     for (const option of await control.locator('option').all())
       if (!(await matches(option, ':checked, :disabled')))
-        choices.push([label, (await option.getAttribute('value')) ?? '']);
+        choices.push([label, (await option.getAttribute('value')) ?? (await option.innerText())]);
   }
   return choices;
 }
