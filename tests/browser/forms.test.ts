@@ -45,7 +45,10 @@ interface FormCase {
 }
 
 const password = 'a long password';
-const repository = { Password: password, 'Repeat the password': password };
+const repository = { 'Password to save': password, 'Repeat the password': password };
+// A destination can be chosen only once, so the choice of a password must exist from the start.
+await writeFile(join(directory, 'password'), password);
+await muster('secrets', 'create', 'RESTIC_PASSWORD', join(directory, 'password'));
 
 /** A later form can use what an earlier one has created. */
 const forms: readonly FormCase[] = [
@@ -165,7 +168,7 @@ async function commonValues(t: TestContext) {
     Grantee: 'ben',
     'Named users': 'ben',
     'Cron expression': '0 0 1 1 *',
-    Directory: join(directory, 'backups'),
+    '/mnt/usb/backups': join(directory, 'backups'),
     'https://s3.example.org/bucket': `${origin}/bucket`,
     'https://host:8000/backups': `${origin}/backups`,
     'user@host:/backups': `//user@${host}//backups`,
