@@ -168,7 +168,6 @@ async function commonValues(t: TestContext) {
     Grantee: 'ben',
     'Named users': 'ben',
     'Cron expression': '0 0 1 1 *',
-    '/mnt/usb/backups': join(directory, 'backups'),
     'https://s3.example.org/bucket': `${origin}/bucket`,
     'https://host:8000/backups': `${origin}/backups`,
     'user@host:/backups': `//user@${host}//backups`,
@@ -228,7 +227,8 @@ for (const formCase of forms) {
       const revealed = (await choicesOf(form)).filter(([label]) => !known.has(label));
       for (const [label] of revealed) known.add(label);
       combinations.push(...revealed.map((choice) => [...choices, choice]));
-      await fill(form, { ...common, ...valuesWith[choices.at(-1)?.[0] ?? ''] });
+      const unused = { '/mnt/usb/backups': join(directory, `backups-${++nameCount}`) };
+      await fill(form, { ...common, ...unused, ...valuesWith[choices.at(-1)?.[0] ?? ''] });
       faults.push(...(await submit(form)).map((it) => `${choices.join(' ')}: ${it}`));
     }
     assert.deepEqual(faults, []);
