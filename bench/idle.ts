@@ -108,7 +108,7 @@ async function costOf(server: HomeServer) {
 
 /**
  * Starts a worker and a controller with 10,000 tasks in its history. The baseline is a bare TLS server on
- * Node 24 that wakes up equally often. Also measures the time from joining to the first finished task.
+ * Node 26 that wakes up equally often. Also measures the time from joining to the first finished task.
  */
 async function startNodes(cleanup: AsyncDisposableStack): Promise<Record<string, ChildProcess>> {
   const bare = cleanup.adopt(await startBare(), (it) => void it.kill());

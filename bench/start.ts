@@ -20,7 +20,7 @@ const goals: Readonly<Record<string, { max: number }>> = {
 const rounds = 25;
 
 /**
- * Wall-clock time of CLI commands run from the single executable, relative to an empty Node 24
+ * Wall-clock time of CLI commands run from the single executable, relative to an empty Node 26
  * program.
  */
 export async function run(): Promise<void> {
@@ -31,7 +31,7 @@ export async function run(): Promise<void> {
   const node = await startNode('127.0.0.74');
   try {
     const commands = {
-      'empty Node 24 program': [nodePeer(), empty],
+      'empty Node 26 program': [nodePeer(), empty],
       'muster --version': [muster, '--version'],
       'muster nodes list': [muster, 'nodes', 'list'],
       'muster run -- true': [muster, 'run', '--', 'true'],
@@ -49,7 +49,7 @@ export async function run(): Promise<void> {
       console.log(`${name.padEnd(30)} ${ms.toFixed(1).padStart(7)} ms  ${ratio} ×`);
       if (name in goals)
         record(
-          `Run time of \`${name}\`, relative to an empty Node.js 24 program`,
+          `Run time of \`${name}\`, relative to an empty Node.js 26 program`,
           Number(ratio),
           '×',
           goals[name],

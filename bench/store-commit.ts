@@ -100,7 +100,7 @@ function measure(writes: number, work: () => unknown): Figures {
   const times: number[] = [];
   const startMs = performance.now() + warmUpMs;
   const endMs = startMs + measureMs;
-  for (let nowMs = performance.now(); nowMs < endMs; ) {
+  for (let nowMs = performance.now(); nowMs < endMs;) {
     work();
     const before = nowMs;
     nowMs = performance.now();

@@ -40,7 +40,7 @@ interface Server {
 
 /**
  * Durable task submissions over HTTPS to a real daemon. First, 50 clients submit one task per
- * request, alternating with a bare `node:https` server on Node 24 that returns JSON and stores
+ * request, alternating with a bare `node:https` server on Node 26 that returns JSON and stores
  * nothing. Then one client submits batches of 100.
  */
 export async function run(): Promise<void> {

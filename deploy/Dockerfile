@@ -4,7 +4,7 @@
 #
 # See docs/getting-started/install.md for how to run it and for the limitations of running in a container.
 
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 WORKDIR /build
 COPY package.json package-lock.json .npmrc ./
 RUN npm ci --include=dev

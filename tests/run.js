@@ -1,6 +1,6 @@
 /**
  * The entry point of all test tiers. It installs dependencies, runs the stages and prints a report.
- * This file is plain JavaScript for Node 18 or later; the stages run on the same Bun as Muster.
+ * This file is plain JavaScript for Node 26 or later; the stages run on the same Bun as Muster.
  */
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';

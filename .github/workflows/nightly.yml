@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 210
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       # The tests create namespaces and containers. Container storage cannot be on an overlay.
       options: --privileged --init --volume /var/lib/containers --volume /tmp
     steps:

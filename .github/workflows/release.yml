@@ -31,7 +31,7 @@ jobs:
     timeout-minutes: 20
     env:
       npm_config_ignore_scripts: 'true'
-    container: node:24-bookworm
+    container: node:26-bookworm
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
@@ -59,7 +59,7 @@ jobs:
     env:
       npm_config_ignore_scripts: 'true'
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       # Podman builds the image. Container storage cannot be on an overlay.
       options: --privileged --init --volume /var/lib/containers --volume /tmp
     steps:

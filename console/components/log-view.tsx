@@ -165,7 +165,7 @@ function blocks(
 ): readonly VNode[] {
   const firstNumber = lines[0]?.number ?? 0;
   const shown: VNode[] = [];
-  for (let at = 0; at < lines.length; ) {
+  for (let at = 0; at < lines.length;) {
     const start = firstNumber + at - ((firstNumber + at) % blockLines);
     const end = Math.min(lines.length, start + blockLines - firstNumber);
     const slice = lines.slice(at, end);

@@ -43,10 +43,10 @@ test('strips all other control sequences', () => {
   );
 });
 
-test('the output never contains control characters', () => {
+test('the output never contains control characters', async () => {
   const unit = fc.constantFrom(...'\u001b[]0;9mKx\u0007\r\u0000\u202e'.split(''));
   const nasty = fc.string({ unit, maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(nasty, (line) => {
       const text = parseLine(line, plain)
         .segments.map((segment) => segment.text)

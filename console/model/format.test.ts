@@ -61,8 +61,8 @@ test('formats future times as the time remaining', () => {
   assert.equal(until('2026-01-01T00:00:00Z', now), 'expired');
 });
 
-test('sanitised text is bounded and has no invisible characters', () => {
-  fc.assert(
+test('sanitised text is bounded and has no invisible characters', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 2000 }), (text) => {
       const shown = sanitise(text);
       assert.ok(shown.length <= 201);

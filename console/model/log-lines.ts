@@ -112,7 +112,7 @@ export function markHits(line: LogLine, search: string): readonly MarkedSegment[
   const marked: MarkedSegment[] = [];
   let offset = 0;
   for (const { text: chunk, style } of line.segments) {
-    for (let from = 0; from < chunk.length; ) {
+    for (let from = 0; from < chunk.length;) {
       const isHit = isHitAt[offset + from] === 1;
       let to = from + 1;
       while (to < chunk.length && (isHitAt[offset + to] === 1) === isHit) to += 1;

@@ -23,10 +23,10 @@ test('the oldest view is evicted at the limit', () => {
   assert.ok(!views.some(({ name }) => name === 'hot'));
 });
 
-test('invalid stored data is dropped', () => {
+test('invalid stored data is dropped', async () => {
   assert.deepEqual(parseViews('{'), []);
   assert.deepEqual(parseViews(JSON.stringify([hot, { name: 1 }, null, 'x'])), [hot]);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.json(), fc.string()), (text) => {
       for (const { name, query } of parseViews(text)) {
         assert.equal(typeof name + typeof query, 'stringstring');

@@ -11,9 +11,9 @@ test('the path runs from left to right, with gaps for missing samples', () => {
   assert.equal(sparklinePath([], box), '');
 });
 
-test('all points stay inside the box', () => {
+test('all points stay inside the box', async () => {
   const values = fc.array(fc.option(fc.double({ noNaN: true })), { maxLength: 60 });
-  fc.assert(
+  await fc.assert(
     fc.property(values, (points) => {
       for (const [, x, y] of sparklinePath(points, box).matchAll(/[ML](\S+?) ([\d.]+)/g)) {
         assert.ok(Number(x) >= 0 && Number(x) <= 20 && Number(y) >= 0 && Number(y) <= 10);

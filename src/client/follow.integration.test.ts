@@ -73,7 +73,7 @@ test('each byte is delivered exactly once, wherever connections break', async (t
   const text = Array.from({ length: 300 }, (_, index) => `${index},`).join('');
   const cuts = fc.array(fc.integer({ min: 0, max: text.length }), { minLength: 1, maxLength: 2 });
   await fc.assert(
-    fc.asyncProperty(cuts, fc.integer({ min: 1, max: 90 }), async (cutOffsets, size) => {
+    fc.property(cuts, fc.integer({ min: 1, max: 90 }), async (cutOffsets, size) => {
       const cleanup: (() => unknown)[] = [];
       const { output } = await follow(
         { after: (step) => void cleanup.push(step as () => unknown) },

@@ -82,7 +82,7 @@ export async function readLastLines(
   query: StreamQuery,
   count: number,
 ): Promise<TimedLines[]> {
-  for (let tailBytes = firstTailBytes; ; ) {
+  for (let tailBytes = firstTailBytes; ;) {
     const parts = await Array.fromAsync(readLines(client, { ...query, tailBytes }));
     const lines = parts.flatMap(splitLines);
     // One more line than requested shows that the first of them is complete.

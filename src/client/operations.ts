@@ -22,7 +22,7 @@ export async function waitForOperation(
   id: string,
   onProgress?: (operation: DataOperationView | null) => unknown,
 ): Promise<DataOperationView> {
-  for (let reachedMs = performance.now(); ; ) {
+  for (let reachedMs = performance.now(); ;) {
     try {
       const operation = await client.request('GET /data-operations/:id/wait', {
         id,

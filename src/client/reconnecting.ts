@@ -86,7 +86,7 @@ export async function retryDuringFailover<Result>(
   lostRetriesMax = 1,
 ): Promise<Result> {
   let endMs: number | undefined;
-  for (let lostCount = 0; ; ) {
+  for (let lostCount = 0; ;) {
     try {
       return await send();
     } catch (error) {

@@ -194,7 +194,7 @@ export class RemoteMemory {
     if (offset >= end) await this.#request(commands.READ, handle, encodeRead(offset, 0));
     const inFlight: Promise<MemoryClientResponse>[] = [];
     let taken = offset;
-    for (let from = offset; from < end || inFlight.length > 0; ) {
+    for (let from = offset; from < end || inFlight.length > 0;) {
       while (from < end && inFlight.length < chunksMax) {
         const count = Math.min(chunkBytes, end - from);
         const request = this.#request(commands.READ, handle, encodeRead(from, count));

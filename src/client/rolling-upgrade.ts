@@ -198,7 +198,7 @@ async function poll<Value>(
   problem: string,
   read: () => Promise<Value | false>,
 ): Promise<Value> {
-  for (const endMs = performance.now() + timeoutMs; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + timeoutMs; performance.now() < endMs;) {
     const value = await read().catch(() => false as const);
     if (value !== false) return value;
     await delay(pollMs);
@@ -210,7 +210,7 @@ async function poll<Value>(
 export async function transferLeadership(api: Api, node: string): Promise<string> {
   const { id, name } = await api.request('POST /controllers/:id/transfer', { id: node });
   let leader: string | undefined;
-  for (const endMs = performance.now() + transferMsMax; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + transferMsMax; performance.now() < endMs;) {
     const view = await api.request('GET /controllers').catch(() => null);
     if (view?.controllers.some((each) => each.id === id && each.leader)) return name;
     leader = view?.controllers.find((each) => each.leader)?.name;

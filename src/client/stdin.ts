@@ -32,7 +32,7 @@ class ReplayBuffer {
 
   async *#read(): AsyncGenerator<Buffer | string | undefined> {
     const reader = this.#reader;
-    for (let at = 0; reader === this.#reader; ) {
+    for (let at = 0; reader === this.#reader;) {
       if (at < this.#chunks.length) {
         yield this.#chunks[at++];
         continue;

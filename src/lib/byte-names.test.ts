@@ -4,15 +4,15 @@ import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { bytesOfPath, localPath, textOfName } from './byte-names.ts';
 
-test('every name round-trips, and valid UTF-8 is unchanged', () => {
+test('every name round-trips, and valid UTF-8 is unchanged', async () => {
   const bytes = fc.uint8Array({ min: 1, maxLength: 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, (name) => {
       assert.deepEqual(bytesOfPath(textOfName(name)), name);
     }),
   );
   const text = fc.string({ unit: 'grapheme', maxLength: 20 }).filter((it) => !it.includes('\\'));
-  fc.assert(
+  await fc.assert(
     fc.property(text, (name) => {
       assert.equal(textOfName(new TextEncoder().encode(name)), name);
     }),

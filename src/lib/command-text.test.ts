@@ -39,8 +39,8 @@ test('a command line is split with shell quoting rules', () => {
   assert.deepEqual(splitWords(`a  "b \\" \\n" 'c "d'e\\ f ""`), ['a', 'b " \\n', 'c "de f', '']);
 });
 
-test('words round-trip through shellWords and splitWords', () => {
-  fc.assert(
+test('words round-trip through shellWords and splitWords', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.string({ unit: 'binary' })), (words) => {
       assert.deepEqual(splitWords(shellWords(words)), words);
     }),

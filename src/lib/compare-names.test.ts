@@ -30,9 +30,9 @@ test('names are sorted in natural order', () => {
   ]);
 });
 
-test('the sort order does not depend on the input order', () => {
+test('the sort order does not depend on the input order', async () => {
   const name = fc.stringMatching(/^[ab0-3-]{0,7}$/);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uniqueArray(name, { maxLength: 12 }), (names) => {
       const sorted = names.toSorted(compareNames);
       assert.deepEqual(names.toReversed().toSorted(compareNames), sorted);
@@ -63,9 +63,9 @@ function distance(one: string, other: string): number {
   );
 }
 
-test('names match if they are at most 3 edits apart and more than 40% similar', () => {
+test('names match if they are at most 3 edits apart and more than 40% similar', async () => {
   const text = fc.stringMatching(/^[abc]{1,6}$/);
-  fc.assert(
+  await fc.assert(
     fc.property(text, text, (one, other) => {
       const edits = distance(one, other);
       const length = Math.max(one.length, other.length);

@@ -47,9 +47,9 @@ test('invalid durations are rejected with a suggestion', () => {
   }
 });
 
-test('any combination of whole units is parsed exactly', () => {
+test('any combination of whole units is parsed exactly', async () => {
   const part = (max: number) => fc.integer({ min: 0, max });
-  fc.assert(
+  await fc.assert(
     fc.property(part(9999), part(23), part(59), part(59), part(999), (d, h, m, s, ms) => {
       const total = (((d * 24 + h) * 60 + m) * 60 + s) * 1000 + ms;
       assert.equal(parseDuration(`${d}d${h}h${m}m${s}s${ms}ms`), total);
@@ -57,9 +57,9 @@ test('any combination of whole units is parsed exactly', () => {
   );
 });
 
-test('any text gives a whole number of milliseconds or INVALID_ARGUMENT', () => {
+test('any text gives a whole number of milliseconds or INVALID_ARGUMENT', async () => {
   const near = fc.array(fc.constantFrom('1', '25', '.', 'ms', 's', 'm', 'h', 'd', ' ', '-'));
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(
         fc.string(),

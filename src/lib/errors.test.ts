@@ -61,8 +61,8 @@ test('Object.prototype property names are not treated as error codes', () => {
   }
 });
 
-test('any thrown value converts to a MusterError', () => {
-  fc.assert(
+test('any thrown value converts to a MusterError', async () => {
+  await fc.assert(
     fc.property(fc.anything(), (thrown) => {
       assert.ok(toMusterError(thrown) instanceof MusterError);
     }),

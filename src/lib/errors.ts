@@ -299,8 +299,7 @@ export function uncaughtErrorLogEntry(
 
 /** The result of parsing untrusted text: either the value or a description of the problem. */
 export type Parsed<Value> =
-  | { readonly ok: true; readonly value: Value }
-  | { readonly ok: false; readonly problem: string };
+  { readonly ok: true; readonly value: Value } | { readonly ok: false; readonly problem: string };
 
 /** Returns a failed `Parsed` result. `problem` is a phrase that is shown to users. */
 export function parseFailure(problem: string): { readonly ok: false; readonly problem: string } {

@@ -48,8 +48,8 @@ test('unknown fields and non-numeric comparisons are reported', () => {
   );
 });
 
-test('parsing and matching never throw', () => {
-  fc.assert(
+test('parsing and matching never throw', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) => {
       const filter = parseFilter(text, fields);
       if (filter.ok) gpus.filter(filter.matches);

@@ -31,12 +31,12 @@ test('patterns match as in a shell, and a directory includes its contents', () =
   }
 });
 
-test('matching agrees with an equivalent regular expression', () => {
+test('matching agrees with an equivalent regular expression', async () => {
   const word = (letters: string) =>
     fc
       .array(fc.constantFrom(...Array.from(letters)), { minLength: 1, maxLength: 8 })
       .map((it) => it.join(''));
-  fc.assert(
+  await fc.assert(
     fc.property(word('ab*?'), word('ab'), (pattern, name) => {
       if (pattern === '**') return;
       const expression = pattern.replaceAll('?', '.').replaceAll(/[*]+/g, '.*');

@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { Heap } from './heap.ts';
 
-test('items are popped in order, regardless of insertion order', () => {
-  fc.assert(
+test('items are popped in order, regardless of insertion order', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.integer()), (items) => {
       const heap = new Heap<number>((a, b) => a < b);
       for (const item of items) heap.push(item);
@@ -21,10 +21,10 @@ test('items are popped in order, regardless of insertion order', () => {
   );
 });
 
-test('interleaved pushes and pops behave like a sorted list', () => {
+test('interleaved pushes and pops behave like a sorted list', async () => {
   const item = fc.integer({ min: 0, max: 20 });
   const steps = fc.array(fc.tuple(fc.constantFrom('push', 'push', 'pop'), item));
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (all) => {
       const heap = new Heap<number>((a, b) => a < b);
       const model: number[] = [];

@@ -8,8 +8,8 @@ const wallMs = fc.integer({ min: 0, max: 2 ** 48 - 1 });
 const sequence = fc.integer({ min: 0, max: 2 ** 20 - 1 });
 const random = fc.integer({ min: 0, max: 2 ** 30 - 1 });
 
-test('task IDs are 20 base32 characters and are recognised by isTaskId', () => {
-  fc.assert(
+test('task IDs are 20 base32 characters and are recognised by isTaskId', async () => {
+  await fc.assert(
     fc.property(wallMs, sequence, random, (ms, count, randomBits) => {
       const id = makeTaskId(ms, count, randomBits);
       assert.match(id, /^[0-9a-hjkmnp-tv-z]{20}$/);
@@ -18,8 +18,8 @@ test('task IDs are 20 base32 characters and are recognised by isTaskId', () => {
   );
 });
 
-test('the first four characters distinguish tasks with different sequence numbers', () => {
-  fc.assert(
+test('the first four characters distinguish tasks with different sequence numbers', async () => {
+  await fc.assert(
     fc.property(wallMs, sequence, sequence, random, (ms, a, b, randomBits) => {
       const one = makeTaskId(ms, a, randomBits);
       const other = makeTaskId(ms, b, randomBits);
@@ -52,9 +52,9 @@ test('isTaskId rejects malformed IDs', () => {
   }
 });
 
-test('derived IDs are valid, have distinct prefixes and are determined by the hash', () => {
+test('derived IDs are valid, have distinct prefixes and are determined by the hash', async () => {
   const hash = fc.uint8Array({ minLength: 19, maxLength: 32 });
-  fc.assert(
+  await fc.assert(
     fc.property(hash, fc.integer({ min: 1, max: 50 }), (from, count) => {
       const ids = derivedTaskIds(from, count);
       assert.equal(ids.length, count);

@@ -5,8 +5,8 @@ import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { addressText, ipToBytes, ipToText } from './ip-address.ts';
 
-test('addresses round-trip, and net.isIP accepts the formatted text', () => {
-  fc.assert(
+test('addresses round-trip, and net.isIP accepts the formatted text', async () => {
+  await fc.assert(
     fc.property(fc.oneof(fc.ipV4(), fc.ipV6()), (host) => {
       const bytes = ipToBytes(host);
       assert.ok(bytes !== undefined, host);

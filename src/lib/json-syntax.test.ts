@@ -18,9 +18,9 @@ test('the line of the first unexpected token is returned', () => {
   for (const [source, line] of cases) assert.equal(jsonErrorLine(source), line, source);
 });
 
-test('a text has an error if and only if JSON.parse rejects it', () => {
+test('a text has an error if and only if JSON.parse rejects it', async () => {
   const parts = ['{', '}', '[', ']', ',', ':', '"a"', '"a":', '"', '\\', '0', '1', '-', '.', '\n'];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.constantFrom(...parts), { maxLength: 6 }), (chosen) => {
       const text = chosen.join('');
       for (const source of [text, `[${text}]`, `{"a":${text}}`]) {

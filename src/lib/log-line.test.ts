@@ -10,11 +10,11 @@ import {
   parseLogLine,
 } from './log-line.ts';
 
-test('a line round-trips with secrets redacted, and other text is rejected', () => {
+test('a line round-trips with secrets redacted, and other text is rejected', async () => {
   const line = logLineView(5000, 'warn', 'a word', { node: 'nas', Token: 't0p', size: 3 });
   assert.deepEqual(line.fields, { node: 'nas', Token: '[Redacted]', size: 3 });
   assert.deepEqual(parseLogLine(logLineJson(line)), line);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.string(), fc.json()), (text) => {
       assert.equal(parseLogLine(text), null);
     }),

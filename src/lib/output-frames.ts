@@ -26,7 +26,7 @@ export class FrameDecoder {
 
   /** Throws UNAVAILABLE if a header is invalid. */
   *decode(input: Uint8Array): Generator<OutputChunk> {
-    for (let at = 0; at < input.length; ) {
+    for (let at = 0; at < input.length;) {
       const wantedBytes = this.#remainingBytes || headerBytes - this.#headerLength;
       const bytes = input.subarray(at, at + wantedBytes);
       at += bytes.length;

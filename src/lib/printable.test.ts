@@ -18,8 +18,8 @@ test('escape sequences, line breaks and bidirectional controls are escaped', () 
   for (const [text, escaped] of cases) assert.equal(printable(text), escaped);
 });
 
-test('the output is always printable, and escaping is idempotent', () => {
-  fc.assert(
+test('the output is always printable, and escaping is idempotent', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) => {
       const escaped = printable(text);
       assert.doesNotMatch(escaped, /[\p{C}\p{Zl}\p{Zp}]/u);

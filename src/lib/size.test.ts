@@ -34,9 +34,9 @@ test('invalid sizes are rejected with a suggestion', () => {
   }
 });
 
-test('whole binary units are parsed exactly', () => {
+test('whole binary units are parsed exactly', async () => {
   const units = ['k', 'm', 'g', 't', 'p'];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 7 }), fc.integer({ min: 0, max: 4 }), (count, rank) => {
       assert.equal(parseSize(`${count}${units[rank]}`), count * 1024 ** (rank + 1));
       assert.equal(parseSize(`${count}${units[rank]}iB`), count * 1024 ** (rank + 1));
@@ -44,8 +44,8 @@ test('whole binary units are parsed exactly', () => {
   );
 });
 
-test('a formatted size parses back to approximately the same value', () => {
-  fc.assert(
+test('a formatted size parses back to approximately the same value', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 7 * 2 ** 50 }), (bytes) => {
       const text = formatSize(bytes);
       assert.match(text, /^\d{1,4}(\.\d)? ([KMGTP]i)?B$/);

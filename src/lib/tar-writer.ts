@@ -69,7 +69,7 @@ export function* archiveOf(
     const local = Buffer.from(realPath ?? root + path, 'latin1');
     const fd = fs.openSync(local, O_RDONLY | O_NOFOLLOW | O_NONBLOCK);
     try {
-      for (let left = fields.sizeBytes; left > 0; ) {
+      for (let left = fields.sizeBytes; left > 0;) {
         if (used >= chunkBytes) yield take();
         const count = fs.readSync(fd, chunk, used, Math.min(left, chunkBytes - used), null);
         if (count === 0) throw shortened(local);

@@ -37,10 +37,10 @@ test('path traversal, names invalid on Windows and deceptive names are sanitised
   );
 });
 
-test('assigned paths are always unique and inside the extraction directory', () => {
+test('assigned paths are always unique and inside the extraction directory', async () => {
   const step = fc.constantFrom('a', 'A', 'a (2)', '..', 'con', 'b.', 'b_');
   const path = fc.array(step, { minLength: 1, maxLength: 4 }).map((steps) => steps.join('/'));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(path, { maxLength: 30 }), (paths) => {
       const files = assigned(...paths).map((name) => name.toUpperCase());
       assert.equal(new Set(files).size, files.length);

@@ -29,7 +29,7 @@ const sleep = (ms: number) => new Promise<void>((resolve) => clock.after(ms, res
 /** Samples the metrics twice, with enough CPU work in between to show in the second sample. */
 async function sampleAfterWork(): Promise<SystemMetrics> {
   await probe.metrics();
-  for (const endMs = clock.now() + 200; clock.now() < endMs; ) Math.sqrt(clock.now());
+  for (const endMs = clock.now() + 200; clock.now() < endMs;) Math.sqrt(clock.now());
   await sleep(100);
   return probe.metrics();
 }

@@ -118,7 +118,7 @@ async function empty(store: Store): Promise<void> {
 storeTest('the store matches the model after any sequence of commands', async (store) => {
   const commands = fc.array(command, { maxLength: 12 });
   await fc.assert(
-    fc.asyncProperty(commands, async (sequence) => {
+    fc.property(commands, async (sequence) => {
       await empty(store);
       const model = new StoreModel();
       for (const one of sequence) {

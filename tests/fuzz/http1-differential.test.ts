@@ -25,7 +25,7 @@ interface Parsed {
 function parseWithGateway(input: Buffer) {
   const requests: Parsed[] = [];
   let forwarded = '';
-  for (let rest = input; ; ) {
+  for (let rest = input; ;) {
     const headBytes = new HeadBuffer().append(rest);
     const head = headBytes < 0 ? null : readRequest(rest.toString('latin1', 0, headBytes));
     // HTTP allows any method, but `node:http` rejects those that it does not know.
@@ -159,7 +159,7 @@ const pipeline = fc
 
 test('node:http reads the same requests and bodies from everything that the gateway accepts', async () => {
   let accepted = 0;
-  const property = fc.asyncProperty(pipeline, async (input) => {
+  const property = fc.property(pipeline, async (input) => {
     const { requests, forwarded } = parseWithGateway(Buffer.from(input, 'latin1'));
     if (requests.length === 0) return;
     accepted += 1;

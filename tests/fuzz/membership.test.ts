@@ -180,7 +180,7 @@ test(`mutated streams are decoded, rejected or left incomplete (MUSTER_TEST_SEED
     const bytes = mutate(streams[random.uint32() % streams.length] ?? new Uint8Array(0), random);
     const decoder = new StreamDecoder(open);
     let message: StreamMessage | undefined;
-    for (let at = 0; at < bytes.length && message === undefined; ) {
+    for (let at = 0; at < bytes.length && message === undefined;) {
       const end = at + 1 + (random.uint32() % 700);
       message = decoder.push(bytes.subarray(at, end));
       at = end;

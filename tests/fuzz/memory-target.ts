@@ -77,7 +77,7 @@ export function checkMemory(
   const output = responsesTo([bytes]);
   assert.ok(output.equals(responsesTo(split(bytes))));
   let errors = 0;
-  for (let at = 0; at < output.length; ) {
+  for (let at = 0; at < output.length;) {
     assert.equal(output.readUInt32BE(at), frameMagic);
     const { command, size } = readHeader(viewOf(output), at);
     if (command === commands.ERROR) errors += 1;

@@ -82,7 +82,7 @@ function checkLine(input: Uint8Array): boolean {
  */
 function splitIntoChunks(input: Uint8Array): Uint8Array[] {
   const slices: Uint8Array[] = [];
-  for (let at = 0; at < input.length; ) {
+  for (let at = 0; at < input.length;) {
     const length = 1 + ((input[at] ?? 0) % 13);
     slices.push(input.subarray(at, at + length));
     at += length;

@@ -94,7 +94,7 @@ export class Wire {
   }
 
   #deliver(): void {
-    for (let head = this.#queue[0]; head && head.readyMs <= this.#world.nowMs; ) {
+    for (let head = this.#queue[0]; head && head.readyMs <= this.#world.nowMs;) {
       this.#queue.shift();
       this.#receive(head.line);
       head = this.#queue[0];

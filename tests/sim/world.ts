@@ -97,7 +97,7 @@ export class World {
    */
   runUntil(untilMs: number, isDone: () => boolean = () => false): boolean {
     this.settle();
-    for (let event = this.#events.peek(); event && event.atMs <= untilMs; ) {
+    for (let event = this.#events.peek(); event && event.atMs <= untilMs;) {
       this.#events.pop();
       if (!event.cancelled) {
         this.nowMs = event.atMs;

@@ -20,7 +20,7 @@ describe(`${minutes} minutes of backups`, () => {
     const endMs = performance.now() + minutes * 60_000;
     for (let next = seed; performance.now() < endMs; next++) {
       console.log(`history of MUSTER_TEST_SEED=${next}`);
-      await runHistory(bed, node, historyOf(next));
+      await runHistory(bed, node, await historyOf(next));
     }
   });
 });

@@ -37,22 +37,17 @@ export function string(constraints: fc.StringConstraints = {}): fc.Arbitrary<str
 }
 
 export function assert<Ts>(
-  property: fc.IAsyncProperty<Ts>,
-  parameters?: fc.Parameters<Ts>,
-): Promise<void>;
-export function assert<Ts>(property: fc.IProperty<Ts>, parameters?: fc.Parameters<Ts>): void;
-export function assert<Ts>(
-  property: fc.IRawProperty<Ts>,
+  property: fc.Property<Ts>,
   parameters: fc.Parameters<Ts> = {},
-): Promise<void> | void {
+): Promise<void> {
   if (!isSoak) return fc.assert(property, parameters);
   const endMs = performance.now() + soakMs;
   const isOver = new fc.PreconditionFailure(true);
   const inTime: fc.Plugin<Ts> = () => ({
-    decorateRun: (run) => (value) => {
-      if (performance.now() < endMs) return run(value);
-      return property.isAsync() ? Promise.resolve(isOver) : isOver;
-    },
+    decorateRun:
+      (run) =>
+      (...args) =>
+        performance.now() < endMs ? run(...args) : isOver,
   });
   const numRuns = iterationMultiplier * (parameters.numRuns ?? 100);
   return fc.assert(property, { ...parameters, numRuns, plugins: [inTime] });

@@ -1,5 +1,6 @@
 /** Installs the npm dependencies of a clone on demand. */
 
+import { spawnSync } from 'node:child_process';
 import {
   copyFileSync,
   existsSync,
@@ -68,6 +69,7 @@ const waitMsMax = 10 * 60_000;
 export async function ensureInstalled(root, { dev }) {
   if (isInstalled(root, dev)) return;
   try {
+    assertNodeVersion(root);
     const unlock = await lock(root);
     try {
       // Another process may have installed while this one waited.
@@ -151,8 +153,7 @@ async function install(root, scope) {
   mkdirSync(staging);
   try {
     copyFileSync(join(root, '.npmrc'), join(staging, '.npmrc'));
-    const lockFile = readFileSync(join(root, 'package-lock.json'), 'utf8');
-    writeFileSync(join(staging, 'package-lock.json'), withoutEngines(lockFile));
+    copyFileSync(join(root, 'package-lock.json'), join(staging, 'package-lock.json'));
     const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     // npm skips the locked packages that the manifest does not need.
     const devDependencies = Object.fromEntries(
@@ -173,15 +174,19 @@ async function install(root, scope) {
 }
 
 /**
- * Removes the Node.js version requirements from a lock file, because the packages run on Bun. With Debian
- * 12's Node.js 18, npm would silently skip optional packages such as the bundler's native module.
+ * On an older Node.js, npm would silently skip optional packages such as the bundler's native module.
  *
- * @param {string} lockFile the text of package-lock.json
+ * @param {string} root
  */
-function withoutEngines(lockFile) {
-  const parsed = JSON.parse(lockFile);
-  for (const entry of Object.values(parsed.packages ?? {})) delete entry.engines;
-  return JSON.stringify(parsed);
+function assertNodeVersion(root) {
+  const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const required = Number(/\d+/.exec(engines?.node)?.[0] ?? 0);
+  // Bun reports a version of its own, so this asks the Node.js that will run npm.
+  const found = String(spawnSync('node', ['--version']).stdout ?? '').trim();
+  if (Number.parseInt(found.slice(1), 10) < required)
+    throw new SetupError(
+      `setup requires Node.js ${required} or newer, but this is ${found}; see https://nodejs.org/en/download`,
+    );
 }
 
 /**
@@ -207,7 +212,7 @@ async function npm(directory, args) {
   if (typeof error.code === 'string') {
     throw new SetupError(
       error.code === 'ENOENT'
-        ? 'npm is not installed, and the dependencies are missing: install npm (on Debian: apt install npm)'
+        ? 'npm is not installed, and the dependencies are missing: install Node.js with npm'
         : `cannot run npm: ${error.message}`,
     );
   }

@@ -125,12 +125,15 @@ test('reinstalls when the lock file changes', () => {
   assert.equal(installs(), 2);
 });
 
-test('npm receives no Node.js version requirements, so it skips no optional package', () => {
-  const packages = { '': {}, 'node_modules/b': { optional: true, engines: { node: '>=99' } } };
-  writeFileSync(join(clone, 'package-lock.json'), JSON.stringify({ packages }));
-  spawnSync('node', [join(clone, 'tools/launch/muster.js'), 'version'], { env: environment() });
-  const received = readFileSync(join(clone, 'node_modules', '.package-lock.json'), 'utf8');
-  assert.deepEqual(JSON.parse(received).packages['node_modules/b'], { optional: true });
+test('an old Node.js is refused before npm runs', () => {
+  writeFileSync(
+    join(clone, 'package.json'),
+    JSON.stringify({ type: 'module', engines: { node: '>=99' } }),
+  );
+  const launcher = join(clone, 'tools/launch/muster.js');
+  const { status, stderr } = spawnSync('node', [launcher, 'version'], { env: environment() });
+  assert.match(String(stderr), /^muster: setup requires Node.js 99 or newer, but this is v\d+/);
+  assert.equal(status, 3);
 });
 
 test('a first start omits the test tools, and later ones keep the build tools up to date', () => {
@@ -301,7 +304,7 @@ test("the script uses the remembered Bun, and falls back to the system's Node", 
   const program = join(clone, 'muster');
   const PATH = join(clone, 'bin');
   const [, missing, status] = runScript(program, '/', { PATH });
-  assert.match(String(missing), /^muster: setup requires Node.js 18 or newer and npm/);
+  assert.match(String(missing), /^muster: setup requires Node.js 26 or newer and npm/);
   assert.equal(status, 3);
   rememberRuntime(clone, join(clone, 'missing'));
   assert.equal(runScript(program, '/', { PATH })[2], 3);

@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
  * The launcher, run by the `muster` script of a clone and by the command that npm installs. It is
- * plain JavaScript for Node 18 or later and for Bun. It installs missing dependencies, finds the
+ * plain JavaScript for Node 26 or later and for Bun. It installs missing dependencies, finds the
  * Bun that npm installed and runs Muster on it. Later runs start on that Bun directly and load
  * Muster in the same process.
  */

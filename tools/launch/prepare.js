@@ -2,7 +2,7 @@
  * npm's `prepare` script. It builds the console, the documentation and the client when Muster is installed
  * from a Git URL or a directory, for which npm does not run `prepack`.
  */
-import { existsSync, mkdirSync, realpathSync, rmSync, unlinkSync } from 'node:fs';
+import { existsSync, mkdirSync, realpathSync, unlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { ensureInstalled } from './install.js';
@@ -19,11 +19,7 @@ const installsOwnDependencies = !isGlobal && env['npm_config_local_prefix'] === 
 const isPacking = ['pack', 'publish'].includes(env['npm_command'] ?? '') && !isTemporaryClone;
 
 if (!isInnerInstall && !installsOwnDependencies && !isPacking) {
-  if (isTemporaryClone) {
-    if (isGlobal) replaceGlobalLink();
-    // On an older Node.js, npm has omitted the bundler's native module. See `withoutEngines`.
-    rmSync(join(root, 'node_modules'), { recursive: true, force: true });
-  }
+  if (isTemporaryClone && isGlobal) replaceGlobalLink();
   await ensureInstalled(root, { dev: true });
   await waitFor(findRuntime(root) ?? 'bun', [join(root, 'tools', 'build.ts'), '--package']);
 }

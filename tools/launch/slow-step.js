@@ -10,7 +10,7 @@ export const reminderSeconds = 8;
  * @param {string} activity
  * @param {readonly [program: string, ...args: string[]]} command
  * @param {{ cwd: string, env?: NodeJS.ProcessEnv, timeout?: number }} options
- * @returns {Promise<{ error: import('node:child_process').ExecFileException | null, output: string }>}
+ * @returns {Promise<{ error: import('node:child_process').ExecException | null, output: string }>}
  */
 export function runSlowStep(activity, [program, ...args], options) {
   let seconds = 0;

@@ -26,7 +26,7 @@ function after(...keys: readonly string[]): TopView | null {
   );
 }
 
-test('a frame fits any terminal size and view, and escapes control characters in names', () => {
+test('a frame fits any terminal size and view, and escapes control characters in names', async () => {
   const view = fc.record({
     only: fc.constantFrom(null, ...topSections),
     sort: fc.constantFrom(...topSorts),
@@ -39,7 +39,7 @@ test('a frame fits any terminal size and view, and escapes control characters in
     columns: fc.integer({ min: 10, max: 160 }),
     lines: fc.integer({ min: 1, max: 60 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(view, size, fc.nat(30), fc.nat(30), (chosen, terminal, nodes, tasks) => {
       const frame = topFrame(testTopData(nodes, tasks), chosen, terminal, colored);
       assert.ok(frame.length <= terminal.lines);

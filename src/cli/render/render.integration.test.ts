@@ -98,10 +98,10 @@ test('colours do not affect alignment', () => {
   assert.equal(line, '\x1b[32ma   \x1b[39m  1');
 });
 
-test('a table has one line per row and fits the terminal for any cell content', () => {
+test('a table has one line per row and fits the terminal for any cell content', async () => {
   const name = fc.string({ unit: 'binary' });
   const row = fc.record({ name, size: fc.oneof(fc.nat(), fc.constant(null)) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(row), fc.integer({ min: 24, max: 80 }), (rows, width) => {
       const text = renderTable(columns, rows, { paint, width });
       const shown = text.trimEnd().split('\n');
@@ -126,9 +126,9 @@ test('CSV quotes special characters and escapes formulas', () => {
   );
 });
 
-test('TSV has the same number of tabs on every line for any values', () => {
+test('TSV has the same number of tabs on every line for any values', async () => {
   const row = fc.record({ name: fc.string({ unit: 'binary' }), size: fc.constant(1) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(row), (rows) => {
       const shown = renderTsv(columns, rows).split('\n');
       assert.equal(shown.length, rows.length + 2);
@@ -137,8 +137,8 @@ test('TSV has the same number of tabs on every line for any values', () => {
   );
 });
 
-test('JSON round-trips and contains no control characters', () => {
-  fc.assert(
+test('JSON round-trips and contains no control characters', async () => {
+  await fc.assert(
     fc.property(fc.json(), fc.string({ unit: 'binary' }), (json, text) => {
       const data: unknown = [JSON.parse(json), { [text]: text }];
       const shown = renderJson(data);

@@ -28,9 +28,9 @@ test('truncated text ends with an ellipsis', () => {
   assert.equal(truncateText('漢字', 1), '…');
 });
 
-test('truncated text never exceeds the width, and padded text fills it', () => {
+test('truncated text never exceeds the width, and padded text fills it', async () => {
   const text = fc.string({ unit: 'grapheme' }).map(printable);
-  fc.assert(
+  await fc.assert(
     fc.property(text, fc.integer({ min: 1, max: 40 }), (original, width) => {
       const cut = truncateText(original, width);
       assert.ok(textWidth(cut) <= width);

@@ -45,7 +45,7 @@ export async function findJobs(
       ...('duplicates' in filters && { duplicates: true }),
       jobs: jobs && ids.splice(0, idsPerRequest).join(),
     };
-    for (let from: number | null = 0; from !== null; ) {
+    for (let from: number | null = 0; from !== null;) {
       const page: { jobs: readonly JobView[]; next: number | null } = await cli.request(
         'GET /slurm/jobs',
         { ...query, from },

@@ -119,7 +119,7 @@ async function waitFor(cli: Cli, id: number, workId: string): Promise<number> {
     await delay(pollMs);
     return (await findJobs(cli, { jobs: String(id) }, { active: true })).length === 0;
   };
-  for (let hasEnded = false; !hasEnded; )
+  for (let hasEnded = false; !hasEnded;)
     hasEnded = await retryWhileUnavailable(poll, `job ${id}`, Infinity);
   const jobs = await findJobs(cli, { jobs: String(id) });
   return jobs.reduce((highest, job) => {

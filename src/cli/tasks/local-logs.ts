@@ -75,7 +75,7 @@ export async function copyLocalLog(
   { follow, offset = 0 }: { readonly follow: boolean; readonly offset?: number },
 ): Promise<void> {
   const output = query.stream === 'stderr' ? cli.err : cli.out;
-  for (let at = offset; ; ) {
+  for (let at = offset; ;) {
     const { bytes, end } = await readLocalChunk(cli, query, at);
     at = end;
     if (bytes.length > 0) await output.writeTaskOutput(bytes);

@@ -166,7 +166,7 @@ async function readTail<Tail extends { readonly bytes: Buffer }>(
   lines: number,
 ): Promise<Tail & { readonly isComplete: boolean }> {
   const bytesMax = tailBytesMaxFor(lines);
-  for (let tailBytes = firstTailBytes; ; ) {
+  for (let tailBytes = firstTailBytes; ;) {
     const tail = await read(tailBytes);
     const { start, found } = findLastLines(tail.bytes, lines);
     if (found === lines)

@@ -140,6 +140,7 @@ export async function proxySsh(cli: Cli, [host = '']: readonly string[]): Promis
   // Choose once, so that all channels of a connection reach the same replica.
   const task = await findConnectableTask(client, name);
   const settings = await settingsFor(cli, task, user);
+  // @ts-expect-error The declaration lacks the documented pair of Node.js streams.
   const socket = Duplex.from({ readable: process.stdin, writable: process.stdout });
   await serveSsh(socket, await hostKey(cli), { client, name, task, settings });
 }

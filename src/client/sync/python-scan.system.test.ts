@@ -21,7 +21,7 @@ function selectedByCli(root: string) {
   return likelySecrets.length > 0 ? null : entries.map(({ path }) => path);
 }
 
-test('ignore files, tracked files and likely secrets have the same effect', (t) => {
+test('ignore files, tracked files and likely secrets have the same effect', async (t) => {
   const scratch = realpathSync(mkdtempSync(join(tmpdir(), 'muster-scan-')));
   t.after(() => rmSync(scratch, { recursive: true }));
   const directories = ['', 'a/', 'a/b/', 'a/b/a/', 'b/', 'b/[c]/'];
@@ -56,5 +56,5 @@ test('ignore files, tracked files and likely secrets have the same effect', (t) 
     const output = execFileSync('python3', ['-Bc', program, ...roots], { cwd, encoding: 'utf8' });
     assert.deepEqual(JSON.parse(output), roots.map(selectedByCli));
   });
-  fc.assert(property, { numRuns: 3, endOnFailure: true });
+  await fc.assert(property, { numRuns: 3, endOnFailure: true });
 });

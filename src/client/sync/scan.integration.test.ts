@@ -32,7 +32,7 @@ function assertLikeGit(root: string): void {
   assert.deepEqual(filesOf(root), listed.split('\0').slice(0, -1).toSorted());
 }
 
-test('nested ignore files select the same files as Git', () => {
+test('nested ignore files select the same files as Git', async () => {
   const directories = ['', 'a/', 'a/b/', 'a/b/a/', 'b/', 'b/[c]/', 'b/[c]/a/'];
   const names = ['x.log', 'X.LOG', 'voilà', '#y', '...'];
   const root = repository(
@@ -49,7 +49,7 @@ test('nested ignore files select the same files as Git', () => {
     writeTree(root, Object.fromEntries(places.map((place, at) => [place, texts[at] ?? ''])));
     assertLikeGit(root);
   });
-  fc.assert(property, { numRuns: 100 });
+  await fc.assert(property, { numRuns: 100 });
 });
 
 test('tracked files are sent although they are ignored, also from a subdirectory', () => {

@@ -300,7 +300,7 @@ const steps = fc.record({
 for (const by of [anna, bob, eve, ci])
   await send(by, 'POST /secrets', { name: by.name, value: 'password' });
 let run = 0;
-const property = fc.asyncProperty(
+const property = fc.property(
   fc.array(steps, { minLength: 25, maxLength: 25 }),
   async (sequence) => {
     await clear();

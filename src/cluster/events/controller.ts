@@ -43,8 +43,7 @@ const alertedEvents = [
 
 /** A stream item: an event, or a gap marker that indicates dropped events. */
 export type Followed =
-  | { readonly type: 'event'; readonly event: NumberedEvent }
-  | { readonly type: 'gap' };
+  { readonly type: 'event'; readonly event: NumberedEvent } | { readonly type: 'gap' };
 
 /**
  * Records cluster events in bounded memory and streams them to subscribers. Events are not
@@ -126,7 +125,7 @@ export class Events {
     // lasts.
     signal.addEventListener('abort', () => this.#changes.notify(), { once: true });
     try {
-      for (let position = after; !signal.aborted; ) {
+      for (let position = after; !signal.aborted;) {
         // This promise never rejects, so it is safe to leave it unawaited.
         const next = this.#changes.next();
         const { events, isGap } = this.#log.after(position, kinds, batchMax);
@@ -152,8 +151,7 @@ function tooManyFollowers(): MusterError {
 
 /** A stream item as sent to clients: an event, or a gap marker that indicates dropped events. */
 export type FollowedView =
-  | { readonly type: 'event'; readonly event: EventView }
-  | { readonly type: 'gap' };
+  { readonly type: 'event'; readonly event: EventView } | { readonly type: 'gap' };
 
 /** The event endpoints. */
 export class EventOperations {

@@ -96,7 +96,7 @@ test('a cancelled task is not retried and keeps the cancel reason', () => {
   assert.equal(afterAttempt(record, 'completed', null, defaultTiming).state, 'completed');
 });
 
-test('every outcome is a legal transition with bounded retries, losses and backoff', () => {
+test('every outcome is a legal transition with bounded retries, losses and backoff', async () => {
   const ends = fc.constantFrom<AttemptEnd>(
     'completed',
     'failed',
@@ -115,7 +115,7 @@ test('every outcome is a legal transition with bounded retries, losses and backo
     isCancelled: fc.boolean(),
     isRunning: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(step, ({ end, retries, losses, maxRetries, delayMs, isCancelled, isRunning }) => {
       const spec = { max_retries: maxRetries, retry_delay_ms: delayMs };
       const cancelReason = isCancelled ? 'x' : null;

@@ -267,8 +267,8 @@ function reachable(from: TaskRecord['state']): ReadonlySet<string> {
   return seen;
 }
 
-test('each task is on at most one node, reservations add up and transitions are legal', () => {
-  fc.assert(
+test('each task is on at most one node, reservations add up and transitions are legal', async () => {
+  await fc.assert(
     fc.property(fc.array(anyStep, { maxLength: 80, size: 'max' }), (steps) => {
       const walk = new Walk();
       for (const each of steps) walk.do(each);
@@ -277,8 +277,8 @@ test('each task is on at most one node, reservations add up and transitions are 
   );
 });
 
-test('after any events, every task ends once all nodes are healthy again', () => {
-  fc.assert(
+test('after any events, every task ends once all nodes are healthy again', async () => {
+  await fc.assert(
     fc.property(fc.array(anyStep, { maxLength: 60, size: 'max' }), (steps) => {
       const walk = new Walk();
       for (const each of steps) walk.do(each);

@@ -557,7 +557,7 @@ test('a task that has backfilled the reservation of another account cannot be ex
   assert.match(cluster.dispatcher.view.extensionRefusal(quick, 120_000) ?? '', /is reserved/);
 });
 
-test('a task runs only on a node that it selects, whatever was placed before it', () => {
+test('a task runs only on a node that it selects, whatever was placed before it', async () => {
   const selectors = ['a', 'e', 'name-e', 'z=1', '-a'];
   const submission = fc.record({
     node: fc.constantFrom(...selectors),
@@ -577,7 +577,7 @@ test('a task runs only on a node that it selects, whatever was placed before it'
       assert.equal(parseNodeSelector(node).missing(placed), undefined, `${node} got ${placed.id}`);
     }
   });
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });
 
 test('a dry run agrees with placement about a reserved node', () => {

@@ -86,13 +86,13 @@ test('tasks that are no longer ready are dropped, even from the middle of a buck
   assert.deepEqual(take(queue, 100_000), ['2', '4']);
 });
 
-test('every ready task that fits is taken exactly once, in the order of the model', () => {
+test('every ready task that fits is taken exactly once, in the order of the model', async () => {
   const task = fc.record({
     cpus: fc.integer({ min: 1, max: 3 }),
     priority: fc.integer({ min: 1, max: 4 }),
     isReady: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(task, { maxLength: 60 }), fc.nat({ max: 30 }), (shapes, cpus) => {
       const queue = new ReadyQueue<Waiting>();
       const tasks = shapes.map((shape, index) => ({
@@ -106,7 +106,7 @@ test('every ready task that fits is taken exactly once, in the order of the mode
   );
 });
 
-test('the order matches the model across passes with pushes, cancels and requeues', () => {
+test('the order matches the model across passes with pushes, cancels and requeues', async () => {
   const step = fc.record({
     what: fc.constantFrom('push', 'push', 'push', 'cancel', 'back', 'pass', 'pass'),
     which: fc.nat(1000),
@@ -135,7 +135,7 @@ test('the order matches the model across passes with pushes, cancels and requeue
       }
     }
   });
-  fc.assert(property, { numRuns: 1000 });
+  await fc.assert(property, { numRuns: 1000 });
 });
 
 /** Reference model: returns the tasks that get assigned, using a plain sort and scan. */

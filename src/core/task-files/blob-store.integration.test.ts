@@ -28,24 +28,21 @@ async function setup() {
 test('a stored blob is read back unchanged, however it was chunked', async () => {
   const { blobs, incoming } = await setup();
   await fc.assert(
-    fc.asyncProperty(
-      fc.array(fc.uint8Array({ maxLength: 5000 }), { maxLength: 8 }),
-      async (chunks) => {
-        const whole = Buffer.concat(chunks);
-        const sha256 = hashOf(whole);
-        const known = (await blobs.stat(sha256)) !== undefined;
-        const stored = await blobs.put(
-          sha256,
-          Readable.from(chunks.map((p) => Buffer.from(p))),
-          plenty,
-        );
-        assert.deepEqual(stored, { sizeBytes: whole.length, created: !known });
-        const content = await blobs.get(sha256);
-        assert.ok(content);
-        assert.equal(content.sizeBytes, whole.length);
-        assert.deepEqual(await buffer(content.stream), whole);
-      },
-    ),
+    fc.property(fc.array(fc.uint8Array({ maxLength: 5000 }), { maxLength: 8 }), async (chunks) => {
+      const whole = Buffer.concat(chunks);
+      const sha256 = hashOf(whole);
+      const known = (await blobs.stat(sha256)) !== undefined;
+      const stored = await blobs.put(
+        sha256,
+        Readable.from(chunks.map((p) => Buffer.from(p))),
+        plenty,
+      );
+      assert.deepEqual(stored, { sizeBytes: whole.length, created: !known });
+      const content = await blobs.get(sha256);
+      assert.ok(content);
+      assert.equal(content.sizeBytes, whole.length);
+      assert.deepEqual(await buffer(content.stream), whole);
+    }),
     { numRuns: 30 },
   );
   assert.deepEqual(await incoming(), []);

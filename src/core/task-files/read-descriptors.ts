@@ -81,7 +81,7 @@ async function* contentOf<File extends Listed>(
 ): AsyncGenerator<Uint8Array> {
   // Reading a pipe or a socket could block one of the daemon's threads forever.
   if (fd === undefined || !fstatSync(fd).isFile()) throw invalidOutput();
-  for (let position = 0; position < file.sizeBytes; ) {
+  for (let position = 0; position < file.sizeBytes;) {
     const buffer = Buffer.allocUnsafe(Math.min(file.sizeBytes - position, chunkBytes));
     const { bytesRead } = await readAt(fd, buffer, 0, buffer.length, position);
     if (bytesRead === 0) throw changed(file);

@@ -79,8 +79,8 @@ function walk(
 
 const history = fc.array(step, { maxLength: 40 });
 
-test('each previous CA chains to the signing CA, unless a key was compromised since', () => {
-  fc.assert(
+test('each previous CA chains to the signing CA, unless a key was compromised since', async () => {
+  await fc.assert(
     fc.property(history, (steps) => {
       let stolen = 0;
       walk(steps, (before, action, after) => {
@@ -97,8 +97,8 @@ test('each previous CA chains to the signing CA, unless a key was compromised si
   );
 });
 
-test('a compromise drops the cross-certificates of that CA and all earlier ones', () => {
-  fc.assert(
+test('a compromise drops the cross-certificates of that CA and all earlier ones', async () => {
+  await fc.assert(
     fc.property(history, (steps) => {
       walk(steps, (before, action, after) => {
         if (action.kind !== 'replace' || !action.isStolen || after === before) return;
@@ -110,8 +110,8 @@ test('a compromise drops the cross-certificates of that CA and all earlier ones'
   );
 });
 
-test('a planned rotation keeps the old CA trusted, and cannot start during another rotation', () => {
-  fc.assert(
+test('a planned rotation keeps the old CA trusted, and cannot start during another rotation', async () => {
+  await fc.assert(
     fc.property(history, (steps) => {
       walk(steps, (before, action, after) => {
         if (action.kind !== 'replace' || action.isStolen) return;
@@ -126,8 +126,8 @@ test('a planned rotation keeps the old CA trusted, and cannot start during anoth
   );
 });
 
-test('only the signing CA is trusted when settled, and the list of previous CAs is bounded', () => {
-  fc.assert(
+test('only the signing CA is trusted when settled, and the list of previous CAs is bounded', async () => {
+  await fc.assert(
     fc.property(history, (steps) => {
       walk(steps, (_before, _wanted, after) => {
         const isSettled = after.caPhase === 'settled';

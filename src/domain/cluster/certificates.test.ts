@@ -53,13 +53,13 @@ test('a certificate must identify exactly one node', () => {
   }
 });
 
-test('reading a hostile certificate never throws', () => {
+test('reading a hostile certificate never throws', async () => {
   const hostile = fc.record({
     subject: fc.record({ CN: fc.anything() }),
     subjectaltname: fc.string(),
     serialNumber: fc.string(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(hostile, (certificate) => assert.equal(readPeerCertificate(certificate).ok, false)),
   );
 });

@@ -1,7 +1,6 @@
 /** Encodes and decodes the text of join codes. `JoinCode` describes the format. */
-// A default import, because the client library loads this file on Node 18, which lacks `crc32`.
 
-import zlib from 'node:zlib';
+import { crc32 } from 'node:zlib';
 import { decodeBase32, encodeBase32 } from '../../lib/base32.ts';
 import { concatBytes, copyOf, equalBytes, fromHex, uint32Bytes } from '../../lib/bytes.ts';
 import { type Parsed, parseFailure } from '../../lib/errors.ts';
@@ -90,5 +89,5 @@ function decodeBody(body: Uint8Array): Parsed<JoinCode> {
 
 /** Returns a CRC-32 checksum, which detects typing mistakes but provides no security. */
 function checksumOf(bytes: Uint8Array): Uint8Array {
-  return uint32Bytes(zlib.crc32(bytes));
+  return uint32Bytes(crc32(bytes));
 }

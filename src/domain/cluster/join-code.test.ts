@@ -42,8 +42,8 @@ test('a join code has the documented format', () => {
   );
 });
 
-test('decoding ignores case, dashes and white space', () => {
-  fc.assert(
+test('decoding ignores case, dashes and white space', async () => {
+  await fc.assert(
     fc.property(joinCode, (code) => {
       const text = encodeJoinCode(code);
       assert.deepEqual(decodeJoinCode(text), { ok: true, value: code });
@@ -54,10 +54,10 @@ test('decoding ignores case, dashes and white space', () => {
   );
 });
 
-test('one mistyped character is reported as a typing mistake', () => {
+test('one mistyped character is reported as a typing mistake', async () => {
   const digits = '0123456789abcdefghjkmnpqrstvwxyz'.split('');
   const at = fc.integer({ min: 'muster1-'.length, max: exampleText.length - 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(at, fc.constantFrom(...digits), (position, digit) => {
       fc.pre(exampleText[position] !== '-' && exampleText[position] !== digit);
       const text = exampleText.slice(0, position) + digit + exampleText.slice(position + 1);
@@ -78,14 +78,14 @@ test('two swapped characters are reported as a typing mistake', () => {
   }
 });
 
-test('invalid input returns an error message and never throws', () => {
+test('invalid input returns an error message and never throws', async () => {
   const hostile = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.string().map((text) => `muster1-${text}`),
     fc.integer({ min: 0, max: exampleText.length - 1 }).map((end) => exampleText.slice(0, end)),
     fc.constant('muster1-'.repeat(100_000)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(hostile, (text) => {
       const decoded = decodeJoinCode(text);
       assert.ok(!decoded.ok && decoded.problem.length > 0);

@@ -76,9 +76,9 @@ const part = fc
   .filter(([, , from, to]) => from !== to)
   .map(([first, last, from, to]) => `${first}-${last} ${from}-${to}`);
 
-test('allow is constant until nextChange and flips at that time', () => {
+test('allow is constant until nextChange and flips at that time', async () => {
   const moment = fc.integer({ min: at('05T00:00'), max: Date.parse('2026-12-31T00:00Z') });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(part, { minLength: 1, maxLength: 4 }), moment, (parts, wallMs) => {
       const hours = Hours.parse(parts.join(', '));
       const next = hours.nextChange(wallMs, berlin);

@@ -63,7 +63,7 @@ export class Hours {
   nextChange(wallMs: number, zone: ZoneOffset): number | null {
     const isAllowed = this.allow(wallMs, zone);
     const endMs = wallMs + (weekMinutes + dayMinutes) * minuteMs;
-    for (let atMs = wallMs; atMs < endMs; ) {
+    for (let atMs = wallMs; atMs < endMs;) {
       // Stop at each quarter hour, so that a step never skips a daylight saving transition.
       atMs = Math.min(this.#nextEdge(atMs, zone), (Math.floor(atMs / quarterMs) + 1) * quarterMs);
       if (this.allow(atMs, zone) !== isAllowed) return atMs;

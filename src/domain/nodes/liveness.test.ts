@@ -111,8 +111,8 @@ const step = fc.oneof(
   fc.record({ type: fc.constantFrom('open', 'heard', 'stop', 'close', 'remove') }),
 );
 
-test('every reachable transition is in the transition table', () => {
-  fc.assert(
+test('every reachable transition is in the transition table', async () => {
+  await fc.assert(
     fc.property(fc.boolean(), fc.array(step, { maxLength: 40 }), (isWorker, steps) => {
       const roles = isWorker ? ['worker'] : ['gateway'];
       const node = new SchedulerNode({ ...member, roles }, 0, defaultTiming, true);

@@ -9,14 +9,7 @@
  */
 
 export type TaskState =
-  | 'pending'
-  | 'queued'
-  | 'assigned'
-  | 'running'
-  | 'completed'
-  | 'failed'
-  | 'cancelled'
-  | 'timeout';
+  'pending' | 'queued' | 'assigned' | 'running' | 'completed' | 'failed' | 'cancelled' | 'timeout';
 
 export type AttemptState =
   | 'assigned'

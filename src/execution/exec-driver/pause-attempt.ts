@@ -67,7 +67,7 @@ export async function killAttempt(runtime: Runtime, attempt: Attempt): Promise<v
 }
 
 async function stopProcesses(runtime: Runtime, clock: Clock, attempt: Attempt): Promise<void> {
-  for (let round = 0, polls = 0; round < roundsMax && !attempt.hasEnded; ) {
+  for (let round = 0, polls = 0; round < roundsMax && !attempt.hasEnded;) {
     const all = await runtime.processes(attempt);
     const running = all.filter(({ isStopped }) => !isStopped);
     for (const { pid } of running) signalOrThrow(pid, 'SIGSTOP');

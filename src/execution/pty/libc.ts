@@ -212,7 +212,7 @@ export class TerminalMaster {
   }
 
   async #write(bytes: Buffer): Promise<void> {
-    for (let at = 0; at < bytes.length && !this.#isClosed; ) {
+    for (let at = 0; at < bytes.length && !this.#isClosed;) {
       try {
         at += writeSync(this.#fd, bytes, at);
       } catch (error) {

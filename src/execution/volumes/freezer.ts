@@ -70,7 +70,7 @@ export async function whileFrozen(
       await until(() => !isRunning(group));
     }
     // Repeat, because a process can fork before it is stopped.
-    for (let isComplete = others.length === 0; !isComplete; ) {
+    for (let isComplete = others.length === 0; !isComplete;) {
       const running = (await processesOf(others)).filter((pid) => !isStopped(pid));
       isComplete = running.length === 0;
       for (const pid of running) {

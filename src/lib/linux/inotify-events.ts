@@ -34,7 +34,7 @@ export function readEvents(fd: number, visit: (event: InotifyEvent) => void): bo
     } catch (error) {
       return isComplete && error instanceof Error && 'code' in error && error.code === 'EAGAIN';
     }
-    for (let at = 0; at < length; ) {
+    for (let at = 0; at < length;) {
       const padded = events.subarray(
         at + eventBytes,
         at + eventBytes + events.readUInt32LE(at + 12),

@@ -85,7 +85,7 @@ export class KernelFiles {
 /** Reads up to `fileBytesMax` in chunks, because procfs files do not report a size. */
 async function readBounded(file: Awaited<ReturnType<typeof open>>): Promise<string> {
   const chunks: Buffer[] = [];
-  for (let total = 0; total < fileBytesMax; ) {
+  for (let total = 0; total < fileBytesMax;) {
     const { bytesRead, buffer } = await file.read(Buffer.alloc(16 << 10));
     if (bytesRead === 0) break;
     chunks.push(buffer.subarray(0, bytesRead));

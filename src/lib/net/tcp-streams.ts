@@ -84,7 +84,7 @@ export class TcpStreams implements Streams {
       });
       socket.destroy();
     }, timeoutMs);
-    socket.on('data', (chunk) => handlers.data(chunk));
+    socket.on('data', (chunk: Buffer) => handlers.data(chunk));
     socket.on('error', (error) => {
       failure = toMusterError(error);
     });

@@ -25,10 +25,10 @@ import {
   threadsByUid,
 } from './process-table.ts';
 
-test('/proc/PID/stat is parsed for any command name', () => {
+test('/proc/PID/stat is parsed for any command name', async () => {
   const rest = 'S 77 5 6 0 -1 4194304 0 0 0 0 100 50 25 25 20 0 1 0 236404 1 2';
   const plainName = fc.string({ maxLength: 16 }).filter((name) => !name.includes('\n'));
-  fc.assert(
+  await fc.assert(
     fc.property(plainName, (name) => {
       assert.deepEqual(parseProcessStat(`12 (${name}) ${rest}`), {
         pid: 12,

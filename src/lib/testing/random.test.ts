@@ -9,8 +9,8 @@ const draw = (seed: number, count = 8) => {
   return Array.from({ length: count }, () => random.uint32());
 };
 
-test('equal seeds produce equal sequences, and different seeds differ', () => {
-  fc.assert(
+test('equal seeds produce equal sequences, and different seeds differ', async () => {
+  await fc.assert(
     fc.property(fc.maxSafeInteger(), fc.maxSafeInteger(), (a, b) => {
       assert.deepEqual(draw(a), draw(a));
       if (a !== b) assert.notDeepEqual(draw(a), draw(b));

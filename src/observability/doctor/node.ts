@@ -253,7 +253,7 @@ async function probeUntilSettled(
     membership: stored.membership,
   };
   const deadline = clock.now() + multicastWaitMs;
-  for (let live = initial; ; ) {
+  for (let live = initial; ;) {
     const isLast = clock.now() >= deadline;
     const facts = await tools.probeNetwork({ live, joined, snapshotText });
     const lacksMulticast = facts.peers.some(

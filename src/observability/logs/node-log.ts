@@ -129,7 +129,7 @@ async function* backwards(path: string, size: number): AsyncGenerator<readonly L
    * read.
    */
   let partial = Buffer.alloc(0);
-  for (let end = size; end > 0; ) {
+  for (let end = size; end > 0;) {
     const start = Math.max(0, end - chunkBytes);
     const chunk = Buffer.alloc(end - start);
     const { bytesRead } = await file.read(chunk, 0, chunk.length, start);

@@ -49,14 +49,14 @@ test('NaN, infinities and large numbers use Prometheus notation', () => {
   assert.deepEqual(written, ['NaN\n', '+Inf\n', '-Inf\n', '1e+21\n']);
 });
 
-test('a hostile label value is escaped', () => {
+test('a hostile label value is escaped', async () => {
   const model = 'a"} 1\nevil{x="\\\u202e\u001b[31m';
   const text = exposition([{ name: 'muster_gpu_ok', value: 1, labels: { model } }]);
   assert.equal(
     text.split('\n')[2],
     String.raw`muster_gpu_ok{model="a\"} 1\\nevil{x=\"\\\\u{202e}\\x1b[31m"} 1`,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (label) => {
       const line = exposition([{ name: 'muster_gpu_ok', value: 1, labels: { label } }]);
       assert.match(line, /^#.*\n#.*\nmuster_gpu_ok\{label="(?:[^"\\\n]|\\["\\])*"\} 1\n$/);

@@ -12,8 +12,8 @@ test('text is escaped, markup is not, lists are joined', () => {
   );
 });
 
-test('no string can break out of an attribute or element', () => {
-  fc.assert(
+test('no string can break out of an attribute or element', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary' }), (text) => {
       const rendered = html`<a title="${text}">${text}</a>`.text;
       const rest = rendered.replace('<a title="', '').replace('">', '').replace('</a>', '');

@@ -1,7 +1,7 @@
 /** Tests of the limits on HTTP/2 requests and buffered bodies. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { connect, constants, createServer } from 'node:http2';
+import { connect, constants, createServer, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import test from 'node:test';
 import { until } from '../../../tests/support/until.ts';
@@ -54,7 +54,7 @@ test('at the request limit, the oldest stream of the busiest client is reset', a
     requests.watch(session, sessionCount++ === 0 ? '10.0.0.1' : '10.0.1.1');
     session.on('error', () => {});
   });
-  server.on('stream', (stream) => stream.on('error', () => {}).respond());
+  server.on('stream', (stream: ServerHttp2Stream) => stream.on('error', () => {}).respond());
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
   context.after(() => server.close());

@@ -129,7 +129,7 @@ test('several pages of the largest tasks wait, and as many elements of a job arr
   const stderr = { size_bytes: tail.length, tail_base64: tail.toString('base64') };
   for (const { count, request } of arrays) {
     const id = await create('arrays', request);
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       const attempt = await worker.run();
       if (cluster.queue.dispatcher.task(attempt.task_id)?.group?.id === id) left -= 1;
       worker.end(attempt, { exit_code: 1, stderr }, 'failed');

@@ -92,7 +92,7 @@ test('TLS 1.1 and plain HTTP are rejected', async () => {
   const plain = connectPlain(cluster.apiServer.port, '127.0.0.1');
   plain.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');
   const chunks: Buffer[] = [];
-  plain.on('data', (chunk) => chunks.push(chunk)).on('error', () => undefined);
+  plain.on('data', (chunk: Buffer) => chunks.push(chunk)).on('error', () => undefined);
   await once(plain, 'close');
   assert.doesNotMatch(Buffer.concat(chunks).toString('latin1'), /200 OK/);
 });

@@ -101,6 +101,7 @@ class RemoteTerminals implements Terminals {
     const writable = new PassThrough();
     const { body } = await channel.call('terminal.connect', { key, port, body: writable });
     // `Duplex.from` does not pass on a destruction without an error.
+    // @ts-expect-error The declaration lacks the documented pair of Node.js streams.
     return Duplex.from({ readable: body, writable }).once('close', () => {
       body.destroy();
       if (!writable.writableEnded) writable.destroy();

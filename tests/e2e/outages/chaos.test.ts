@@ -99,7 +99,7 @@ describeForControllers('tasks while daemons, runners and links fail', (controlle
     const client = await controller.client();
     await Promise.all(uploads);
     await cancelTasksAwaitingStdin(client);
-    for (let left = Number.POSITIVE_INFINITY; left > 0; ) {
+    for (let left = Number.POSITIVE_INFINITY; left > 0;) {
       const before = left;
       left = await until('another task has ended', async () => {
         const { tasks } = await client.request('GET /status');

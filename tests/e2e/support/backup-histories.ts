@@ -22,8 +22,9 @@ import { until } from '../../support/until.ts';
 import type { MusterNode } from './muster-node.ts';
 import type { TestBed } from './test-bed.ts';
 
-export const historyOf = (seed: number): History =>
-  fc.sample(histories, { seed, numRuns: 1, unbiased: true })[0] ?? assert.fail();
+export const historyOf = async (seed: number): Promise<History> =>
+  (await fc.sample<History>(histories, { seed, numRuns: 1, plugins: [fc.unbiased()] }))[0] ??
+  assert.fail();
 
 const backUp = { kind: 'back up', acceptsLoss: false } as const;
 const write = { kind: 'write', deletes: false, stride: 1 } as const;

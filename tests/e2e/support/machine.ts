@@ -142,7 +142,7 @@ export class Machine {
       this.#frozen.add(pid);
     };
     // Repeat until no process has forked in the meantime.
-    for (let count = -1; count < this.#frozen.size; ) {
+    for (let count = -1; count < this.#frozen.size;) {
       count = this.#frozen.size;
       for (const { pid, parentPid } of this.processes()) {
         if (isNsenter(parentPid)) this.#frozenParents.add(parentPid);

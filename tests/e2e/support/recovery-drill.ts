@@ -130,7 +130,7 @@ export function useRecoveryDrill(household: () => Household): () => Promise<void
     await copy();
     await house.bed.cutPower(standby);
     const since = await house.sql(home, 'select now()');
-    for (let isOver = false; !isOver; ) {
+    for (let isOver = false; !isOver;) {
       await house.write(home);
       isOver =
         (await house.sql(

@@ -21,5 +21,5 @@ describe('histories of backups', () => {
   for (const [name, history] of Object.entries(knownHistories))
     test(name, () => runHistory(bed, node, history));
 
-  test('a generated history', () => runHistory(bed, node, historyOf(1)));
+  test('a generated history', async () => await runHistory(bed, node, await historyOf(1)));
 });

@@ -26,6 +26,8 @@ export interface Computer {
 /** The LAN has no registry, so the clone gets the host's dependencies. It has no documentation site. */
 const cloneScript = `
   tar -C "$node" -c ./usr | tar -C "$root" -x --skip-old-files --keep-directory-symlink
+  prefix=$(dirname "$(dirname "$(realpath "$(command -v node)")")")
+  tar -C "$prefix" -c bin/{node,npm} lib/node_modules/npm | tar -C "$root/usr/local" -x
   mkdir -p "$root$clone"/{node_modules,dist} "$root.cache/muster"
   cd "$repository"
   tar -c muster package*.json tsconfig.json src clients/python console examples tools/{launch,console} | tar -C "$root$clone" -x
@@ -69,7 +71,11 @@ export class Household {
       if (hasClone) {
         await ensureConsole(repository);
         const clone = `/home/${owner}/muster`;
-        const node = await unpackedPackages('node', kind.distribution, ['nodejs', 'npm']);
+        // Debian's Node.js is too old, so the machine gets the host's, and the libraries for it.
+        const node = await unpackedPackages('node', kind.distribution, [
+          'libatomic1',
+          'libstdc++6',
+        ]);
         await shell(cloneScript, { root, clone, node, repository });
         options.push(
           `--bind-ro=${join(repository, 'node_modules')}:${clone}/node_modules`,

@@ -1,14 +1,14 @@
 /** Reads the declared types of the stored records in a source tree, with the TypeScript compiler. */
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Node } from 'typescript/unstable/ast';
+import type { Node } from 'typescript/ast';
 import {
   isInterfaceDeclaration,
   isNewExpression,
   isStringLiteral,
   isTypeAliasDeclaration,
-} from 'typescript/unstable/ast/is';
-import { API, type Checker, SymbolFlags, type Type, TypeFlags } from 'typescript/unstable/async';
+} from 'typescript/ast/is';
+import { API, type Checker, SymbolFlags, type Type, TypeFlags } from 'typescript/async';
 
 /** The stored types that are not the rows of a `new Collection('NAME')`. */
 const otherRecords = [
@@ -92,7 +92,7 @@ class TypeWalk implements RecordTypes {
 export async function recordTypesIn(root: string): Promise<RecordTypes> {
   const api = new API({ cwd: root });
   try {
-    const snapshot = await api.updateSnapshot({ openProjects: [join(root, 'tsconfig.json')] });
+    const snapshot = await api.createSnapshot({ openProjects: [join(root, 'tsconfig.json')] });
     const [project] = snapshot.getProjects();
     if (project === undefined) throw new Error(`${root} has no TypeScript project`);
     const walk = new TypeWalk(project.checker);

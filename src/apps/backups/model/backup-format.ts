@@ -163,7 +163,7 @@ export async function readManifest(
     return taken;
   };
   const line: Buffer[] = [];
-  for (let bytes = 0; !line.at(-1)?.includes('\n'); ) {
+  for (let bytes = 0; !line.at(-1)?.includes('\n');) {
     const chunk = await take((available) => available.indexOf('\n') + 1 || available.length);
     bytes += chunk.length;
     if (bytes > serviceLimits.backupManifestBytesMax) throw damagedBackup();

@@ -180,6 +180,6 @@ function plannedSystem(): BackupSystem {
 
 test('the planners save, judge and restore what the guide says', () =>
   fc.assert(
-    fc.asyncProperty(histories, (history) => checkHistory(history, plannedSystem())),
+    fc.property(histories, (history) => checkHistory(history, plannedSystem())),
     { numRuns: 1000 },
   ));

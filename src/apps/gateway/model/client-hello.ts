@@ -71,7 +71,7 @@ function readMessage(message: Buffer): ClientHello | null {
     at += 1 + message.readUInt8(at);
     let host: string | null = null;
     const protocols: string[] = [];
-    for (at += 2; at < message.length; ) {
+    for (at += 2; at < message.length;) {
       const type = message.readUInt16BE(at);
       const length = message.readUInt16BE(at + 2);
       const content = message.subarray(at + 4, at + 4 + length);

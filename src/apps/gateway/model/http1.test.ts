@@ -28,7 +28,7 @@ test('hop-by-hop headers and headers named in Connection are removed', () => {
   assert.equal(upload.lines, '\r\ncontent-length: 3');
 });
 
-test('the upstream request has the same framing and host as the parsed request', () => {
+test('the upstream request has the same framing and host as the parsed request', async () => {
   const name = fc.constantFrom(
     ...['Content-Length', 'content_length', 'Transfer-Encoding', 'transfer_encoding', 'Host', 'TE'],
     ...['Connection', 'Upgrade', 'Keep-Alive', 'Cookie', 'X-Forwarded-For', 'x_real_ip', 'X-Mine'],
@@ -41,7 +41,7 @@ test('the upstream request has the same framing and host as the parsed request',
   const line = fc
     .tuple(name, blank, value, blank)
     .map(([first, ...rest]) => `${first}:${rest.join('')}`);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(line, { maxLength: 6 }), (lines) => {
       const read = request(...lines);
       if (read instanceof HeadError) return;
@@ -81,10 +81,10 @@ test('response framing follows the headers, the status and the request method', 
   assert.equal(framing('GET', 'SSH-2.0-OpenSSH'), 502);
 });
 
-test('the end of a chunked body is found wherever the input is split', () => {
+test('the end of a chunked body is found wherever the input is split', async () => {
   const pieces = fc.array(fc.string({ minLength: 1, maxLength: 20 }), { maxLength: 5 });
   const cuts = fc.array(fc.nat(200), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(pieces, cuts, fc.boolean(), (texts, offsets, hasTrailer) => {
       const chunks = texts.map((text) => {
         const { length } = Buffer.from(text);
@@ -144,8 +144,8 @@ test('load balancing prefers the least loaded replica, then a local one, and unr
   assert.equal(choose('near', 'busy', 'far'), undefined);
 });
 
-test('the parsers never throw on arbitrary input', () => {
-  fc.assert(
+test('the parsers never throw on arbitrary input', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       readMdns(bytes);
       const text = Buffer.from(bytes).toString('latin1');

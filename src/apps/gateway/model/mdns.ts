@@ -95,7 +95,7 @@ function readAnswers(message: Buffer, start: number): MdnsMessage['answers'] {
 
 /** Returns the offset after a name, without following its compression pointer. */
 function endOfName(message: Buffer, start: number): number {
-  for (let at = start; ; ) {
+  for (let at = start; ;) {
     const length = message.readUInt8(at);
     if (length === 0) return at + 1;
     if (length >= pointerByte) return at + 2;
@@ -108,7 +108,7 @@ function endOfName(message: Buffer, start: number): number {
 function shortNameAt(message: Buffer, start: number): string | null {
   const offsets: number[] = [];
   let pointers = 0;
-  for (let at = start; offsets.length <= 2; ) {
+  for (let at = start; offsets.length <= 2;) {
     const length = message.readUInt8(at);
     if (length === 0) break;
     if (length >= pointerByte) {

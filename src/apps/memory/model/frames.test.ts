@@ -254,7 +254,7 @@ test('a frame can carry a 16 MiB payload', () => {
   assert.equal(readHeader(viewOf(frame), 0).size, 16_777_216);
 });
 
-test('encoding and decoding round-trip', () => {
+test('encoding and decoding round-trip', async () => {
   const heads = fc.record(
     {
       version: byte,
@@ -280,7 +280,7 @@ test('encoding and decoding round-trip', () => {
     },
     { noNullPrototype: true },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       heads,
       fc.array(infos),

@@ -351,7 +351,7 @@ export function encodeRegionInfo(info: RegionInfo): Uint8Array {
 export function decodeRegionInfo(payload: Uint8Array): readonly RegionInfo[] | null {
   const view = viewOf(payload);
   const found: RegionInfo[] = [];
-  for (let at = 0; at < payload.length; ) {
+  for (let at = 0; at < payload.length;) {
     if (at + regionInfoBytes > payload.length) return null;
     const end = at + regionInfoBytes + view.getUint8(at + 22);
     if (end > payload.length) return null;

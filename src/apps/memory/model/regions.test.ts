@@ -139,8 +139,8 @@ class Model {
   }
 }
 
-test('regions keep their owner, lease and content under random operations', () => {
-  fc.assert(
+test('regions keep their owner, lease and content under random operations', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const model = new Model();
       for (const one of steps) {
@@ -246,7 +246,7 @@ test('200,000 small regions have little overhead', () => {
   for (let index = 0; index < 200_000; index++) regions.allocate(owner, untilFreed(64), '', 0);
   assert.ok(regions.usedBytes / 200_000 <= 64 + 66);
   const all: number[] = [];
-  for (let cursor = 0; ; ) {
+  for (let cursor = 0; ;) {
     const { slots, next } = regions.list(cursor, owner, 70_000);
     all.push(...slots);
     if (next === 0) break;
@@ -300,8 +300,8 @@ const diskStep = fc.record({
   offset: fc.nat(80_000),
 });
 
-test('the stored regions match memory after random operations and disk failures', () => {
-  fc.assert(
+test('the stored regions match memory after random operations and disk failures', async () => {
+  await fc.assert(
     fc.property(fc.array(diskStep, { minLength: 20, maxLength: 60 }), (steps) => {
       // Real keys are 48 random bits, so a key is not reused before the disk has recorded the free.
       const regions = regionsOf(1 << 30, { isUnique: true });

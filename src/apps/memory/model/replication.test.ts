@@ -543,9 +543,9 @@ test('another node cannot overwrite a backup by claiming the same key', () => {
   assert.equal(replicas.received('0', handle, Uint8Array.of(0), anna), 0);
 });
 
-test('arbitrary COPY messages do not affect other regions', () => {
+test('arbitrary COPY messages do not affect other regions', async () => {
   const word = fc.tuple(fc.integer({ min: 0, max: 7 }), fc.uint8Array({ maxLength: 60 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(word), (words) => {
       const world = new World(1);
       const handle = allocated(world);

@@ -66,7 +66,7 @@ export function splitBatch(
   end: number,
 ): readonly { readonly head: Header; readonly payloadAt: number }[] | null {
   const frames = [];
-  for (let at = start; at < end; ) {
+  for (let at = start; at < end;) {
     if (end - at < headerBytes || view.getUint32(at) !== frameMagic) return null;
     const head = readHeader(view, at);
     const payloadAt = at + headerBytes;

@@ -62,9 +62,7 @@ export interface RegionRelay {
 }
 
 export type ForwardedResponse =
-  | number
-  | ErrorPayload
-  | { readonly handle: Handle; readonly payload: Uint8Array };
+  number | ErrorPayload | { readonly handle: Handle; readonly payload: Uint8Array };
 
 export interface Route {
   /** The first 16 bits of the handle, or 0 without a handle. */

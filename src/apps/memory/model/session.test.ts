@@ -72,7 +72,7 @@ class Client {
   responses(): Reply[] {
     const bytes = Buffer.concat(this.#received.splice(0));
     const found: Reply[] = [];
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       assert.equal(bytes.readUInt32BE(at), frameMagic);
       const head = readHeader(viewOf(bytes), at);
       const end = at + headerBytes + (head.version === 1 && head.size === 0 ? 0 : head.size);
@@ -364,7 +364,7 @@ test('a batch gets one frame with a separate response for each request', () => {
   ];
   const { payload } = client.request(commands.BATCH, noHandle, Buffer.concat(frames));
   const sizes: number[] = [];
-  for (let at = 0; at < payload.length; ) {
+  for (let at = 0; at < payload.length;) {
     const { command, size } = readHeader(viewOf(payload), at);
     sizes.push(command === commands.ERROR ? -1 : size);
     at += headerBytes + size;
@@ -375,7 +375,7 @@ test('a batch gets one frame with a separate response for each request', () => {
   assert.equal(client.codeOf(commands.BATCH, noHandle, nested.subarray(1)), INVALID);
 });
 
-test('responses do not depend on how input and output are split', () => {
+test('responses do not depend on how input and output are split', async () => {
   const data = Buffer.from(Array.from({ length: 200_000 }, (_, index) => index % 251));
   const first = { node: 7, key: 1 };
   const requests = Buffer.concat([
@@ -395,7 +395,7 @@ test('responses do not depend on how input and output are split', () => {
   );
   assert.ok(data.equals(whole[3]?.payload ?? data.subarray(1)));
   const cuts = fc.array(fc.oneof(fc.nat(30), fc.nat(70_000)), { minLength: 1, maxLength: 20 });
-  fc.assert(
+  await fc.assert(
     fc.property(cuts, cuts, (inputSizes, outputSizes) => {
       let turn = 0;
       const room = () => outputSizes[turn++ % outputSizes.length] ?? 0;
@@ -568,7 +568,7 @@ test('resizing, wiping and listing do not block other clients', () => {
   assert.equal(responseCount(), 2);
 });
 
-test('an arbitrary request gets exactly one response and does not affect others', () => {
+test('an arbitrary request gets exactly one response and does not affect others', async () => {
   const node = newNode();
   const anna = new Client(node, 'user:anna');
   const ben = new Client(node, null);
@@ -579,7 +579,7 @@ test('an arbitrary request gets exactly one response and does not affect others'
   const known = Object.values(commands);
   const handles = fc.constantFrom(noHandle, hers, his, { node: 7, key: 2 ** 48 - 1 });
   const words = fc.array(fc.constantFrom(0, 1, 7, 255), { maxLength: 48 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(...known, 0, 3, 64, 254), handles, words, (command, to, bytes) => {
       const frame = encodeFrame({ command, handle: to, requestId: 5 }, Uint8Array.from(bytes));
       const replies = ben.send(frame, encodeFrame({ command: commands.PING, requestId: 6 }));

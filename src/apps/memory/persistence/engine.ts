@@ -47,8 +47,7 @@ export type PersistedRegion = Omit<StoredRegion, 'seconds'> & {
 type PieceChange = Extract<StoredChange, { kind: 'piece' }>;
 type RegionChange = Extract<StoredChange, { kind: 'region' }>;
 export type PersistedChange =
-  | PieceChange
-  | (Omit<RegionChange, 'region'> & { readonly region: PersistedRegion });
+  PieceChange | (Omit<RegionChange, 'region'> & { readonly region: PersistedRegion });
 
 /** The record that is encrypted with the node's key. */
 type RegionRecord = PersistedRegion & {

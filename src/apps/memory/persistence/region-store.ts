@@ -143,7 +143,7 @@ export class RegionStore {
     const { regions, report } = this.#deps;
     try {
       const thread = await this.#open();
-      for (let from = 0; ; ) {
+      for (let from = 0; ;) {
         const pieces = await thread.call('pieces', key, from);
         const [last = null] = pieces.at(-1) ?? [];
         if (last === null) break;
@@ -188,7 +188,7 @@ export class RegionStore {
     try {
       await thread.open();
       this.#found = [];
-      for (let from: number | null = 0; from !== null; ) {
+      for (let from: number | null = 0; from !== null;) {
         const { regions, damaged, next }: ReturnType<RegionsEngine['regions']> = await thread.call(
           'regions',
           from,

@@ -162,12 +162,12 @@ test('an old replica that holds an exclusive resource is stopped immediately', (
   assert.deepEqual(reconcile(exclusive, [old, waiting]).stop, [old.taskId]);
 });
 
-test('a rolling update stays available, adds at most one replica and terminates', () => {
-  fc.assert(
+test('a rolling update stays available, adds at most one replica and terminates', async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 6 }),
       fc.integer({ min: 1, max: 6 }),
-      fc.infiniteStream(fc.nat(3)),
+      fc.iterator(fc.nat(3)),
       (before, replicas, chance) => {
         let tasks = Array.from({ length: before }, () => replica());
         for (let step = 0; step < 200; step++) {

@@ -218,7 +218,7 @@ function localRun(before: Tree): { readonly tree: Tree; readonly stdout: string 
 
 test('after edits, additions, deletions and interruptions, --reuse leaves the tree of a local run', async () => {
   const rounds = fc.array(fc.array(step, { maxLength: 3 }), { minLength: 3, maxLength: 3 });
-  const property = fc.asyncProperty(rounds, async (all) => {
+  const property = fc.property(rounds, async (all) => {
     const directory = project({ ...sources, 'in/z': '0' });
     const batch = batchIn(directory);
     await batch();

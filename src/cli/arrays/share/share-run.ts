@@ -211,7 +211,7 @@ export class ShareRun {
       await this.#cli.note(
         `muster: waiting for ${counted(unsettled.length, 'item')} whose files have just changed`,
       );
-    for (let waitedMs = 0; !this.#isStopped; ) {
+    for (let waitedMs = 0; !this.#isStopped;) {
       if (unsettled.length > 0) {
         waitedMs += await this.#untilQuiet(unsettled);
         unsettled = await examine(unsettled);

@@ -82,7 +82,7 @@ export class ItemStream {
   /** Resolves when all items are sent, the job array has ended, or `failure` is set. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     try {
-      for (let tries = 0; this.awaitedCount > 0 && this.#array.ended_at === null; ) {
+      for (let tries = 0; this.awaitedCount > 0 && this.#array.ended_at === null;) {
         const page = await this.#nextPage(tries > 0, signal);
         const error = page && (await this.#send(page).then(() => undefined, toMusterError));
         if (error === undefined) {

@@ -73,7 +73,7 @@ test('the corrected command has the flags for the files that the script reads', 
   assert.match(map('acme-tool x.cfg {}', '1', '', notFound) ?? '', /--packages installs programs/);
 });
 
-test('a shell splits the printed line into the typed words, or no line is printed', (t) => {
+test('a shell splits the printed line into the typed words, or no line is printed', async (t) => {
   const directory = enterProject(t, { 'a.txt': '', 'b.txt': '' });
   const parts = [
     ...'\'"\\$`*?~#!&;|<>(){},=\n\t\r\x1b é'.split(''),
@@ -94,7 +94,7 @@ test('a shell splits the printed line into the typed words, or no line is printe
     const printed = execFileSync('bash', ['-c', script], { cwd: directory, encoding: 'utf8' });
     assert.deepEqual(printed.split('\0').slice(0, -1), ['map', ...flags, ...typed]);
   });
-  fc.assert(property, {
+  await fc.assert(property, {
     examples: [
       [['x'], ['# note\nwc'], ['a.txt', 'b.txt']],
       [['x'], ['x'], ['b.txt', 'a.txt']],

@@ -25,8 +25,8 @@ test('an API key has the documented format', () => {
   );
 });
 
-test('an API key round-trips, also with white space and in upper case', () => {
-  fc.assert(
+test('an API key round-trips, also with white space and in upper case', async () => {
+  await fc.assert(
     fc.property(apiKey, (key) => {
       assert.deepEqual(parseApiKey(formatApiKey(key)), { ok: true, value: key });
       assert.deepEqual(parseApiKey(` ${formatApiKey(key).toUpperCase()}\n`), {
@@ -37,7 +37,7 @@ test('an API key round-trips, also with white space and in upper case', () => {
   );
 });
 
-test('a malformed API key is rejected without being quoted', () => {
+test('a malformed API key is rejected without being quoted', async () => {
   const hostile = fc.oneof(
     fc.string({ unit: 'binary' }),
     fc.string().map((text) => `mk1_${text}`),
@@ -47,7 +47,7 @@ test('a malformed API key is rejected without being quoted', () => {
     fc.constant(`mk1_${'0'.repeat(25)}1_${'0'.repeat(8)}_${'0'.repeat(32)}`),
     fc.constant('mk1_'.repeat(1_000_000)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(hostile, (text) => {
       const parsed = parseApiKey(text);
       assert.ok(!parsed.ok && parsed.problem.length < 100);

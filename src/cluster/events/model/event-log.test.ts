@@ -12,9 +12,9 @@ function event(kind: EventKind): ClusterEvent {
 
 const both = ['node', 'task'] as const;
 
-test('a resuming reader receives the events that it missed, or a gap marker', () => {
+test('a resuming reader receives the events that it missed, or a gap marker', async () => {
   const steps = fc.array(fc.constantFrom<EventKind>('node', 'task'), { maxLength: 60 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, fc.nat(60), fc.integer({ min: 1, max: 9 }), (kinds, since, countMax) => {
       const log = new EventLog({ node: 5, task: 7, alert: 1, cluster: 1 });
       for (const kind of kinds) log.add(event(kind));

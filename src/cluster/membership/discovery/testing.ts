@@ -156,7 +156,7 @@ function deliver(
   at: (node: TestNode) => { now: number; wallNow: number },
   passes: (from: TestNode, to: TestNode, isMulticast: boolean) => boolean,
 ): void {
-  for (let isBusy = true; isBusy; ) {
+  for (let isBusy = true; isBusy;) {
     isBusy = false;
     for (const from of nodes) {
       for (const { to, bytes } of from.beacon.drain()) {

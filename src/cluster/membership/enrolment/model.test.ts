@@ -22,14 +22,14 @@ test('the digits match a fixed test vector', () => {
   assert.equal(approvalDigits(sha256, facts), '530882');
 });
 
-test('the digits depend on every input and are always six characters long', () => {
+test('the digits depend on every input and are always six characters long', async () => {
   const digits = approvalDigits(sha256, facts);
   for (const name of Object.keys(facts)) {
     assert.notEqual(approvalDigits(sha256, { ...facts, [name]: part(9) }), digits, name);
   }
   const swapped = { ...facts, nodeNonce: part(5), controllerNonce: part(4) };
   assert.notEqual(approvalDigits(sha256, swapped), digits);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 32, maxLength: 32 }), (nodeNonce) => {
       assert.match(approvalDigits(sha256, { ...facts, nodeNonce }), /^[0-9]{6}$/);
     }),

@@ -128,7 +128,7 @@ async function* tarOf(sources: readonly Source[], createdAt: number): AsyncGener
 
 /** Limits a file to its size in the archive, because a stdin file may grow while it is read. */
 async function* firstBytes(file: FileHandle, size: number): AsyncGenerator<Uint8Array> {
-  for (let position = 0; position < size; ) {
+  for (let position = 0; position < size;) {
     const buffer = Buffer.alloc(Math.min(size - position, 256 << 10));
     const { bytesRead } = await file.read({ buffer, position });
     if (bytesRead === 0) throw new MusterError('CONFLICT', 'a file shrank during the backup');

@@ -105,7 +105,7 @@ test('a problem in the structure of a file is reported with its line', () => {
   for (const [source, expected] of cases) assert.match(problemOf(source), expected);
 });
 
-test('an expression that passes the type check never fails with a type error', () => {
+test('an expression that passes the type check never fails with a type error', async () => {
   const leaves = [
     '1',
     '2.5',
@@ -144,7 +144,7 @@ test('an expression that passes the type check never fails with a type error', (
     ),
   }));
   const facts = { task: { cpus: 1, gpus: 1, env: ['a'] }, user: {}, node: { labels: { a: 'b' } } };
-  fc.assert(
+  await fc.assert(
     fc.property(expression, (text) => {
       const source = rule('place', `${text} == ${text}`);
       if (problemOf(source) !== 'valid') return;

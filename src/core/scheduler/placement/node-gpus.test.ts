@@ -153,14 +153,14 @@ test('a measurement reports a change only for more free memory or a new GPU', ()
   assert.equal(all.recordMeasurement([testGpu(1)]), true);
 });
 
-test('an exclusive GPU has one holder, and shared memory is never overcommitted', () => {
+test('an exclusive GPU has one holder, and shared memory is never overcommitted', async () => {
   const demand = fc.record({
     count: fc.integer({ min: 1, max: 3 }),
     memoryBytes: fc.option(fc.integer({ min: 1, max: 9 * gib })),
     computeCapability: fc.constant(null),
   });
   const step = fc.oneof(demand, fc.nat(30));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const all = node(testGpu(0), testGpu(1), testGpu(2));
       for (const [index, each] of steps.entries()) {

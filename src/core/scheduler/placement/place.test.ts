@@ -259,7 +259,7 @@ test('a crafted node name cannot collide with the key of another demand', () => 
   assert.notEqual(demandKey(forged), demandKey(honest));
 });
 
-test('the chosen node admits the task and has the lowest score', () => {
+test('the chosen node admits the task and has the lowest score', async () => {
   const amount = fc.integer({ min: 0, max: 4000 });
   const shape = fc.record({
     used: amount,
@@ -267,7 +267,7 @@ test('the chosen node admits the task and has the lowest score', () => {
     draining: fc.boolean(),
     count: fc.nat(3),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(shape, { maxLength: 8 }),
       fc.integer({ min: 1, max: 5000 }),
@@ -289,12 +289,12 @@ test('the chosen node admits the task and has the lowest score', () => {
   );
 });
 
-test('adding and subtracting resources is exact', () => {
+test('adding and subtracting resources is exact', async () => {
   const amount = fc.maxSafeInteger().map((value) => Math.floor(value / 4));
   const resources = fc
     .tuple(amount, amount)
     .map(([milliCpus, memoryBytes]) => ({ milliCpus, memoryBytes }));
-  fc.assert(
+  await fc.assert(
     fc.property(resources, resources, (a: Resources, b: Resources) => {
       assert.deepEqual(subtractResources(addResources(a, b), b), a);
     }),

@@ -105,7 +105,7 @@ function never(): never {
   throw new Error('unreachable: every task id refers to one of the demands');
 }
 
-test('the best node matches a full scan after any sequence of events', () => {
+test('the best node matches a full scan after any sequence of events', async () => {
   // The last number is a bitmask of the demands to query, so that some rankings miss many changes.
   const step = fc.tuple(fc.nat(3), fc.nat(9), fc.nat(1000), fc.nat(2 ** demands.length - 1));
   const property = fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
@@ -119,7 +119,7 @@ test('the best node matches a full scan after any sequence of events', () => {
       }
     }
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
 test('a node that mayUse excludes is skipped but stays in the ranking', () => {

@@ -100,7 +100,7 @@ export async function extractArchive(
 
 function write(file: OpenFile, chunk: Uint8Array): void {
   for (const [from, to] of dataRanges(chunk, file.offsetBytes)) {
-    for (let done = from; done < to; )
+    for (let done = from; done < to;)
       done += writeSync(file.fd, chunk, done, to - done, file.offsetBytes + done);
     file.writtenBytes = file.offsetBytes + to;
   }

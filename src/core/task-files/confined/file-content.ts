@@ -56,7 +56,7 @@ export async function copyContent(source: number, target: number): Promise<void>
     const count = fs.readSync(source, copyBuffer, 0, chunkBytes, position);
     if (count === 0) throw new MusterError('CONFLICT', 'a file changed while it was being copied');
     for (const [from, to] of dataRanges(copyBuffer.subarray(0, count), position)) {
-      for (let done = from; done < to; )
+      for (let done = from; done < to;)
         done += fs.writeSync(target, copyBuffer, done, to - done, position + done);
       writtenBytes = position + to;
     }

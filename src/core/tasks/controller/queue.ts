@@ -217,7 +217,10 @@ export class Queue implements NodeTracker {
     // The sequence number is part of the prefix of a task id. Start it at a random value, so that
     // prefixes do not repeat after a restart.
     this.#sequence = deps.random.uint32() % 2 ** 20;
-    const { createDispatcher = (...args) => new Dispatcher(...args) } = deps;
+    const {
+      createDispatcher = (...args: ConstructorParameters<typeof Dispatcher>) =>
+        new Dispatcher(...args),
+    } = deps;
     this.#dispatcher = createDispatcher(
       deps.timing,
       deps.volumes?.locations,

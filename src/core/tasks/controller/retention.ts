@@ -389,7 +389,7 @@ export class Retention {
   /** Yields every stored task at least once, newest first. */
   async *#tasks(): AsyncGenerator<TaskRecord> {
     const { store } = this.#deps;
-    for (let after: string | undefined; ; ) {
+    for (let after: string | undefined; ;) {
       const page = { offset: 0, limit: pageSize, ...(after !== undefined && { after }) };
       const { items } = await store.tasks({}, page);
       yield* items;

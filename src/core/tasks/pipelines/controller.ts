@@ -160,7 +160,7 @@ export class Pipelines {
   async *#tasksOf(id: string): AsyncGenerator<TaskRecord> {
     const { store } = this.#deps;
     if (!isArrayId(id)) return yield* [(await store.task(id)) ?? []].flat();
-    for (let after: number | undefined = -1; after !== undefined; ) {
+    for (let after: number | undefined = -1; after !== undefined;) {
       const page = await store.elements(id, { by: 'index', after, limit: lookupsMax });
       yield* page;
       after = page.at(-1)?.group?.index;

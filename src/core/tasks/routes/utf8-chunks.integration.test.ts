@@ -20,8 +20,8 @@ function pushInParts(bytes: Buffer, cuts: readonly number[]): EncodedLogChunk[] 
   return [...emitted, ...chunks.flush()];
 }
 
-test('any bytes, split anywhere, come out unchanged, in order and without gaps', () => {
-  fc.assert(
+test('any bytes, split anywhere, come out unchanged, in order and without gaps', async () => {
+  await fc.assert(
     fc.property(
       fc.oneof(
         fc.uint8Array(),
@@ -41,8 +41,8 @@ test('any bytes, split anywhere, come out unchanged, in order and without gaps',
   );
 });
 
-test('valid UTF-8 is returned as text wherever it is split', () => {
-  fc.assert(
+test('valid UTF-8 is returned as text wherever it is split', async () => {
+  await fc.assert(
     fc.property(
       fc.string({ unit: 'binary' }),
       fc.array(fc.nat(), { maxLength: 6 }),

@@ -40,6 +40,6 @@ test('an untrusted error gets a known code and truncated text', () => {
   assert.equal(parsed?.type === 'error' && parsed.message.length, 4096);
 });
 
-test('parsing never throws', () => {
-  fc.assert(fc.property(fc.oneof(fc.string(), fc.json()), (text) => void parseControl(text)));
+test('parsing never throws', async () => {
+  await fc.assert(fc.property(fc.oneof(fc.string(), fc.json()), (text) => void parseControl(text)));
 });

@@ -46,11 +46,7 @@ const claimsDirectory = '/run/muster-uids';
  * - `container with share`: it cannot set setuid bits, and no container that can may own its files.
  */
 export type UidKind =
-  | 'unsandboxed'
-  | 'sandbox'
-  | 'sandbox with groups'
-  | 'container'
-  | 'container with share';
+  'unsandboxed' | 'sandbox' | 'sandbox with groups' | 'container' | 'container with share';
 
 /** Begins the keys of the ranges for `sandbox with groups`. */
 const groupsPrefix = 'groups-';

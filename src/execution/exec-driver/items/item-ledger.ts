@@ -215,7 +215,7 @@ export class ItemLedger {
 const isHeld = ({ sizeBytes }: SmallFile) => sizeBytes !== undefined;
 
 export function writeAt(fd: number, bytes: Buffer, position: number): void {
-  for (let at = 0; at < bytes.length; )
+  for (let at = 0; at < bytes.length;)
     at += fs.writeSync(fd, bytes, at, bytes.length - at, position + at);
 }
 

@@ -196,11 +196,11 @@ function copySource({ path, source, sizeBytes = 0 }: SmallInput, target: number)
   using buffer = borrowBuffer();
   const { bytes } = buffer;
   let writtenBytes = 0;
-  for (let position = 0; position < sizeBytes; ) {
+  for (let position = 0; position < sizeBytes;) {
     const count = fs.readSync(fd, bytes, 0, Math.min(bytes.length, sizeBytes - position), position);
     if (count === 0) throw changed(path);
     for (const [from, to] of dataRanges(bytes.subarray(0, count), position)) {
-      for (let done = from; done < to; )
+      for (let done = from; done < to;)
         done += fs.writeSync(target, bytes, done, to - done, position + done);
       writtenBytes = position + to;
     }

@@ -57,9 +57,9 @@ function source(shell: TestShell, directory: string, settings: LaunchSettings) {
 for (const shell of testShells) {
   const { name, skip } = shell;
 
-  test(`in ${name}, any argument is passed unchanged`, { skip }, (t) => {
+  test(`in ${name}, any argument is passed unchanged`, { skip }, async (t) => {
     const directory = makeDirectory(t);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(wellFormed, { minLength: 1, maxLength: 20 }), (args) => {
         const settings = settingsOf(directory, { command: ['printf', '%s\\0', ...args] });
         assert.deepEqual(source(shell, directory, settings).stdout.split('\0').slice(0, -1), args);
@@ -68,12 +68,12 @@ for (const shell of testShells) {
     );
   });
 
-  test(`in ${name}, any environment variable is passed unchanged`, { skip }, (t) => {
+  test(`in ${name}, any environment variable is passed unchanged`, { skip }, async (t) => {
     const directory = makeDirectory(t);
     const variables = fc.dictionary(fc.stringMatching(/^[A-Z][a-z_0-9]{0,8}$/), wellFormed, {
       maxKeys: 20,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(variables, (env) => {
         const settings = settingsOf(directory, { command: ['/usr/bin/env', '-0'], env });
         const lines = source(shell, directory, settings).stdout.split('\0').slice(0, -1);

@@ -13,7 +13,7 @@ export class AttachFrames {
   split(chunk: Uint8Array): { readonly stdout: Buffer; readonly stderr: Buffer } {
     const stdout: Uint8Array[] = [];
     const stderr: Uint8Array[] = [];
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const wanted = this.#payloadBytesLeft || headerBytes - this.#headerLength;
       const part = chunk.subarray(at, at + wanted);
       at += part.length;

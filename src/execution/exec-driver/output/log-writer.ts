@@ -32,7 +32,7 @@ export class LogWriter {
     this.#markGap();
     if (this.#gap) return;
     try {
-      for (let at = 0; at < bytes.length; ) {
+      for (let at = 0; at < bytes.length;) {
         at += (await writeSome(this.#file, bytes, at)).bytesWritten;
         this.#isInLine = bytes[at - 1] !== 0x0a;
       }

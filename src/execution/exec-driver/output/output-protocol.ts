@@ -44,9 +44,7 @@ export const streamDescriptors = ['socket', 'stdout', 'stderr'] as const;
 
 /** `finish` means that the attempt has ended, so the copier should not wait for any writer that remains. */
 export type ToCopier =
-  | CopyRequest
-  | StreamRequest
-  | { readonly kind: 'resume' | 'finish'; readonly id: number };
+  CopyRequest | StreamRequest | { readonly kind: 'resume' | 'finish'; readonly id: number };
 
 /** After `finished`, all output is in the files, unless the copier has created the loss marker. */
 export type FromCopier =

@@ -53,8 +53,8 @@ test('a truncated claim or report is rejected', () => {
   }
 });
 
-test('arbitrary text is rejected without throwing', () => {
-  fc.assert(
+test('arbitrary text is rejected without throwing', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 200 }), (text) => {
       assert.equal(parseEntry(text, 'a'), undefined);
       assert.equal(parseEntry(claim + text, 'a')?.report, undefined);

@@ -71,7 +71,7 @@ export function writeScript(host: ExecHost, runner: Runner, name: ScriptName, te
   const fd = home.openDescriptor(name, 'file', constants.O_WRONLY);
   try {
     const bytes = Buffer.from(text);
-    for (let at = 0; at < bytes.length; ) at += writeSync(fd, bytes, at);
+    for (let at = 0; at < bytes.length;) at += writeSync(fd, bytes, at);
     ftruncateSync(fd, bytes.length);
   } finally {
     closeSync(fd);

@@ -383,8 +383,7 @@ interface OpenFile {
 
 function append(file: OpenFile, chunk: Uint8Array): void {
   for (const [from, to] of dataRanges(chunk, file.sizeBytes)) {
-    for (let at = from; at < to; )
-      at += writeSync(file.fd, chunk, at, to - at, file.sizeBytes + at);
+    for (let at = from; at < to;) at += writeSync(file.fd, chunk, at, to - at, file.sizeBytes + at);
     file.writtenBytes = file.sizeBytes + to;
   }
   file.sizeBytes += chunk.length;

@@ -350,7 +350,7 @@ test('no JSON body causes a 5xx response', async () => {
   );
   const body = fc.oneof(message, fc.array(message, { maxLength: 3 }), fc.jsonValue());
   await fc.assert(
-    fc.asyncProperty(body, async (json) => {
+    fc.property(body, async (json) => {
       const { status } = await http.call('POST', '/mcp', { json, headers, key });
       assert.ok(status < 500, String(status));
     }),

@@ -207,12 +207,12 @@ test('a silence matches its rule and node until it expires', () => {
   assert.ok(!matches('gpu_hot', null) && !matches(null, 'n2') && !matches(null, null, 100));
 });
 
-test('for any readings, each alert fires before it resolves and the alert count is bounded', () => {
+test('for any readings, each alert fires before it resolves and the alert count is bounded', async () => {
   const value = fc.oneof(fc.constant(null), fc.integer({ min: 80, max: 100 }));
   const steps = fc.array(fc.tuple(fc.integer({ min: 0, max: 15 }), fc.array(value)), {
     maxLength: 60,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (walk) => {
       const tracker = new AlertTracker();
       const open = new Set<number>();

@@ -56,8 +56,8 @@ const someRow = fc
   .map(([id, load, tags]) => row(id, load, tags));
 const someList = fc.uniqueArray(someRow, { selector: ({ id }) => id });
 
-test('applying all updates to a snapshot reproduces the list', () => {
-  fc.assert(
+test('applying all updates to a snapshot reproduces the list', async () => {
+  await fc.assert(
     fc.property(fc.array(someList, { maxLength: 8 }), fc.nat(7), (lists, joinedAt) => {
       const table = newTable();
       let mirror: TableMirror<Row> | undefined;

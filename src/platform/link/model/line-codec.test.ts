@@ -39,8 +39,8 @@ test('a message round-trips as one line', () => {
   });
 });
 
-test('text with newlines, NUL or any other character stays on one line', () => {
-  fc.assert(
+test('text with newlines, NUL or any other character stays on one line', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 200 }), (reason) => {
       const data = { task_id: 'a', attempt: 1, reason };
       const message: LinkMessage = { ...accepted, message_type: 'task_rejected', data };
@@ -188,13 +188,13 @@ test('a stream yields the same lines wherever it is split', () => {
   }
 });
 
-test('arbitrary bytes yield the same lines in chunks as in one buffer', () => {
+test('arbitrary bytes yield the same lines in chunks as in one buffer', async () => {
   const byte = fc.oneof(
     fc.constantFrom(0x0a, 0x0a, 0x0d, 0xe2, 0x82, 0xac, 0xef, 0xbb, 0xbf),
     fc.nat(255),
   );
   const chunk = fc.array(byte, { maxLength: 12 }).map((bytes) => Uint8Array.from(bytes));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(chunk, { maxLength: 12 }), (chunks) => {
       const whole = new LineSplitter().push(Uint8Array.from(chunks.flatMap((part) => [...part])));
       const splitter = new LineSplitter();

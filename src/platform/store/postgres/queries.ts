@@ -60,7 +60,7 @@ export function createQueries(read: Read) {
       all(taskRows(elementsClauses[by]), groupId, after, limit),
     async *activeTasks(): AsyncGenerator<Row> {
       const source = 'muster.tasks where seq > $1 and finished_at is null order by seq limit $2';
-      for (let after: Cell = 0; after !== null; ) {
+      for (let after: Cell = 0; after !== null;) {
         const batch = await all(rows(['seq', ...taskColumns], source), after, activeTasksPerRead);
         for (const row of batch) yield row.slice(1);
         after = batch[activeTasksPerRead - 1]?.[0] ?? null;

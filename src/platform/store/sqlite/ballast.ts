@@ -85,7 +85,7 @@ function writeIncompressible(path: string, sizeBytes: number): void {
   const block = randomFillSync(Buffer.alloc(Math.min(blockBytes, sizeBytes)));
   const file = openSync(path, 'w', 0o600);
   try {
-    for (let at = 0; at < sizeBytes; )
+    for (let at = 0; at < sizeBytes;)
       at += writeSync(file, block, 0, Math.min(block.length, sizeBytes - at));
   } finally {
     closeSync(file);

@@ -135,7 +135,7 @@ class SqliteStore implements Replica {
   async activeTasks(): Promise<readonly TaskRecord[]> {
     const { thread } = this.#open();
     const tasks: TaskRecord[] = [];
-    for (let from: number | undefined = 0; from !== undefined; ) {
+    for (let from: number | undefined = 0; from !== undefined;) {
       const { rows, next }: RowBatch = await thread.call('activeTasks', from);
       for (const row of rows) tasks.push(decodeTask(row));
       from = next;

@@ -72,7 +72,7 @@ const message: fc.Arbitrary<BeaconMessage> = fc.oneof(
 );
 
 describe('beacon codec', () => {
-  test('messages round-trip through encoding and decoding', () => {
+  test('messages round-trip through encoding and decoding', async () => {
     const signer = testSigner({ name: 'x' });
     const options = {
       crypto: testCrypto,
@@ -80,7 +80,7 @@ describe('beacon codec', () => {
       proofKeys: signer.proofKeys,
       mayVerifyUnknownPeer: () => true,
     };
-    fc.assert(
+    await fc.assert(
       fc.property(message, (beacon) => {
         // Compare after a JSON round trip, which normalises numbers such as -0.
         const expected = JSON.parse(JSON.stringify(beacon));
@@ -129,7 +129,7 @@ describe('beacon codec', () => {
     assert.deepEqual(decodeBeacon(JSON.parse(goldenHeartbeat)), heartbeat);
   });
 
-  test('arbitrary input never throws and is never accepted as signed', () => {
+  test('arbitrary input never throws and is never accepted as signed', async () => {
     const options = {
       crypto: testCrypto,
       cluster: homeCluster,
@@ -143,7 +143,7 @@ describe('beacon codec', () => {
         .integer({ min: 1, max: 4000 })
         .map((depth) => Buffer.from(`${'['.repeat(depth)}${']'.repeat(depth)}`.slice(0, 4096))),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(inputs, (bytes) => {
         assert.notEqual(openBeacon(bytes, options).kind, 'signed');
       }),
@@ -177,13 +177,13 @@ describe('beacon codec', () => {
     }
   });
 
-  test('canonical JSON sorts keys and has one encoding per value', () => {
+  test('canonical JSON sorts keys and has one encoding per value', async () => {
     const value = { b: [1, { z: null, a: true }], a: '€\u2028', '': -0, é: 1e21 };
     assert.equal(
       canonicalJson(value),
       '{"":0,"a":"€\u2028","b":[1,{"a":true,"z":null}],"é":1e+21}',
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.jsonValue(), (json) => {
         // fast-check's JSON values are a subset of `Json`.
         const written = canonicalJson(json as Json);
@@ -199,11 +199,11 @@ describe('beacon codec', () => {
     assert.ok(isObject(parseJson('{"__proto__":1}', 1)));
   });
 
-  test('a descriptor is reassembled from parts in any order, and only when complete', () => {
-    fc.assert(
+  test('a descriptor is reassembled from parts in any order, and only when complete', async () => {
+    await fc.assert(
       fc.property(
         fc.string({ maxLength: 3000, unit: 'grapheme' }),
-        fc.infiniteStream(fc.nat()),
+        fc.iterator(fc.nat()),
         (name, order) => {
           const packed = packDescriptor(testCrypto.sha256, { name });
           const parts = packed.parts

@@ -44,13 +44,7 @@ export interface Neighbour {
  * - `full`: the table has no space for another node.
  */
 export type Acceptance =
-  | 'first'
-  | 'restarted'
-  | 'newer'
-  | 'repeated'
-  | 'stale'
-  | 'unconfirmed'
-  | 'full';
+  'first' | 'restarted' | 'newer' | 'repeated' | 'stale' | 'unconfirmed' | 'full';
 
 export interface ReceivedRecord {
   readonly from: BeaconSender;

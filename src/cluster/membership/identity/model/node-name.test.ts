@@ -23,8 +23,8 @@ test('a node name is the first label of the host name', () => {
   for (const [text, name] of Object.entries(names)) assert.equal(cleanNodeName(text), name, text);
 });
 
-test('any host name becomes a DNS label that leaves space for a numeric suffix', () => {
-  fc.assert(
+test('any host name becomes a DNS label that leaves space for a numeric suffix', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: 'binary', maxLength: 400 }), (text) => {
       const name = cleanNodeName(text);
       assert.match(name, /^[a-z0-9]([a-z0-9-]*[a-z0-9])?$/);

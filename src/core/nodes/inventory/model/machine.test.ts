@@ -238,7 +238,7 @@ test('invalid tags are dropped', () => {
   assert.deepEqual(tags.slice(-2), ['worker', 'ok']);
 });
 
-test('the parsers never throw on arbitrary text', () => {
+test('the parsers never throw on arbitrary text', async () => {
   const parsers = [
     parseCpuInfo,
     parseCpuTimes,
@@ -254,7 +254,7 @@ test('the parsers never throw on arbitrary text', () => {
     fc.string(),
     fc.constantFrom('cpu', 'MemTotal:', '\n', ':', '=', '-1', 'vda'),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(word), (words) => {
       for (const parse of parsers) parse(words.join(' '));
     }),

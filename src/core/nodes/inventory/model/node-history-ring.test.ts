@@ -13,9 +13,9 @@ import {
   seriesOf,
 } from './node-history.ts';
 
-test('a ring retains the most recent points', () => {
+test('a ring retains the most recent points', async () => {
   const points = fc.array(fc.float({ noNaN: true, noDefaultInfinity: true }), { maxLength: 400 });
-  fc.assert(
+  await fc.assert(
     fc.property(points, fc.integer({ min: 1, max: 200 }), (values, capacity) => {
       const ring = new MetricRing(2, capacity);
       for (const [index, value] of values.entries()) ring.push(index, [value, Number.NaN]);

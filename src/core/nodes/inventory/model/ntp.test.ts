@@ -40,8 +40,8 @@ test('rejects mismatched replies, client packets, kiss-o-death packets and unsyn
   assert.match(decodeNtpReply(reply({ 1: 16 }), nonce).problem ?? '', /not synchronised/);
 });
 
-test('decoding never throws on arbitrary bytes', () => {
-  fc.assert(
+test('decoding never throws on arbitrary bytes', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
       decodeNtpReply(bytes, nonce);
     }),

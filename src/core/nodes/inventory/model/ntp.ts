@@ -24,8 +24,7 @@ export interface NtpReply {
 }
 
 export type NtpDecoded =
-  | { readonly reply: NtpReply; readonly problem?: undefined }
-  | { readonly problem: string };
+  { readonly reply: NtpReply; readonly problem?: undefined } | { readonly problem: string };
 
 /**
  * Encodes a client request.

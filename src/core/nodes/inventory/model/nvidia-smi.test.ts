@@ -136,9 +136,9 @@ test('parses processes with and without memory usage', () => {
   assert.equal(parseProcessLine(`${uuid}, -1, 370`), undefined);
 });
 
-test('the parsers never throw, and model names are bounded and single-line', () => {
+test('the parsers never throw, and model names are bounded and single-line', async () => {
   const cell = fc.oneof(fc.string(), fc.constantFrom('[N/A]', '0', uuid, 'NVIDIA X', '1e999'));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(cell, { maxLength: 20 }), (cells) => {
       const fields: readonly GpuQueryField[] = gpuQueryFields;
       const gpu = parseGpuLine(cells.join(', '), fields);

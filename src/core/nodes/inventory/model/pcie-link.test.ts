@@ -73,13 +73,13 @@ test('derives the hops from the real path, and converts addresses to sysfs forma
   assert.equal(sysfsAddress('../../etc/passwd'), undefined);
 });
 
-test('the bottleneck is the minimum over all known hops', () => {
+test('the bottleneck is the minimum over all known hops', async () => {
   const link = fc.record({ generation: fc.nat(6), width: fc.constantFrom(0, 1, 2, 4, 8, 16) });
   const hops = fc.array(
     link.map((max) => hop('0000:00:01.0', max)),
     { minLength: 1, maxLength: 6 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(hops, (all) => {
       const known = (key: keyof PcieLink) => all.map(({ max }) => max[key]).filter((it) => it > 0);
       const least = (key: keyof PcieLink) => Math.min(...known(key), Number.POSITIVE_INFINITY);

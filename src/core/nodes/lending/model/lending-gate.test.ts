@@ -92,12 +92,12 @@ test('the machine is lent once it has been idle for the configured time', () => 
   assert.equal(look(1, { idleMs: 600_000 }).is_open, true);
 });
 
-test('the gate never opens within a minute of a violation', () => {
+test('the gate never opens within a minute of a violation', async () => {
   const samples = fc.array(
     fc.record({ waitMs: fc.integer({ min: 1, max: 90_000 }), mains: fc.boolean() }),
     { maxLength: 50 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(samples, (all) => {
       const look = gate({ mains_only: true });
       let nowMs = 0;

@@ -1,6 +1,6 @@
 /** The machine of the user who submits a task with packages, as the planner sees it. */
 
-import { type PlatformPath, posix, win32 } from 'node:path';
+import { posix, win32 } from 'node:path';
 import { decodeText } from '../../../../lib/text.ts';
 
 /**
@@ -37,7 +37,7 @@ export interface Caller {
 export class CallerMachine {
   readonly caller: Caller;
   readonly files: LocalFiles;
-  readonly paths: PlatformPath;
+  readonly paths: typeof posix;
 
   constructor(caller: Caller, files: LocalFiles) {
     this.caller = caller;

@@ -66,7 +66,7 @@ export async function writeArrayArchive(
     archive.noteMissing(range(array, Math.max(position, next), end), 'not started');
     position = end + 1;
   };
-  for (let after = array.first - 1; ; ) {
+  for (let after = array.first - 1; ;) {
     const tasks = await deps.store.elements(array.id, { by: 'index', after, limit: resultsMax });
     const positionOf = (task: TaskRecord) => positionOfIndex(array, task.group?.index ?? 0);
     const items = await deps.arrays.streams.itemsAt(array, tasks.map(positionOf));

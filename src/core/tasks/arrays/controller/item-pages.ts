@@ -73,7 +73,7 @@ export class ItemPages {
   pageAt(arrayId: string, position: number): ItemPage | undefined {
     const pages = this.pagesOf(arrayId);
     let low = 0;
-    for (let high = pages.length; low < high; ) {
+    for (let high = pages.length; low < high;) {
       const middle = (low + high) >> 1;
       if ((pages[middle]?.end ?? 0) <= position) low = middle + 1;
       else high = middle;

@@ -47,7 +47,7 @@ export async function findLostOutputs(
   };
   // An empty commit waits until every element before `next` has a stored task.
   await store.commit([]);
-  for (let after: number | undefined = -1; after !== undefined; ) {
+  for (let after: number | undefined = -1; after !== undefined;) {
     const page = await store.elements(array.id, { by: 'index', after, limit: resultsMax });
     for (const { group } of page) addRemoved(positionOfIndex(array, group?.index ?? 0));
     await forEachConcurrently(page, concurrentLookups, check);

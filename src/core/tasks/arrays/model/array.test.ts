@@ -76,7 +76,7 @@ class ArrayHarness {
   }
 }
 
-test('each element completes once and the counts agree, for any order of failures and retries', () => {
+test('each element completes once and the counts agree, for any order of failures and retries', async () => {
   const steps = fc.array(fc.record({ pick: fc.nat(), end: fc.nat(3), repeats: fc.nat(9) }));
   const shape = fc.record({
     count: fc.oneof(fc.integer({ min: 1, max: 30 }), fc.constant(elementsPerBlock + 3)),
@@ -84,7 +84,7 @@ test('each element completes once and the counts agree, for any order of failure
     step: fc.integer({ min: 1, max: 3 }),
     maxRunning: fc.option(fc.integer({ min: 1, max: 9 })),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(shape, steps, (definition, ends) => {
       const harness = new ArrayHarness(array(definition));
       const completed = new Set<number>();

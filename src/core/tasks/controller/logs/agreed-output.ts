@@ -72,7 +72,7 @@ async function readBlocks(
   let filledBytes = 0;
   await read(fromBytes, async (chunk) => {
     if (startBytes + filledBytes + chunk.length > agreed.sizeBytes) throw alteredError(agreed);
-    for (let usedBytes = 0; usedBytes < chunk.length; ) {
+    for (let usedBytes = 0; usedBytes < chunk.length;) {
       const copiedBytes = chunk.copy(block, filledBytes, usedBytes);
       usedBytes += copiedBytes;
       filledBytes += copiedBytes;

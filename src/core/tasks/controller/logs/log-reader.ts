@@ -444,7 +444,7 @@ class AttemptOutput {
   async #send(bytes: Buffer): Promise<void> {
     const marks = this.#marks;
     if (marks === null) return await this.#emit(bytes);
-    for (let rest = bytes; rest.length > 0; ) {
+    for (let rest = bytes; rest.length > 0;) {
       while ((marks.at(-1)?.[0] ?? Infinity) <= this.#offset) marks.pop();
       const [endBytes = Infinity, timeMs] = marks.at(-1) ?? [];
       const part = rest.subarray(0, Math.min(rest.length, endBytes - this.#offset));

@@ -20,7 +20,7 @@ export class OutputTail {
   }
 
   push(chunk: Buffer): void {
-    for (let rest = chunk; rest.length > 0; ) {
+    for (let rest = chunk; rest.length > 0;) {
       const part = rest.subarray(0, this.#missingBytes || headerBytes - this.#header.length);
       rest = rest.subarray(part.length);
       if (this.#missingBytes > 0) {

@@ -20,12 +20,12 @@ const { expression } = fc.letrec<{ expression: string; part: string }>((tie) => 
     .map((parts) => parts.join('')),
 }));
 
-test("agrees with JavaScript's RegExp on the shared syntax", () => {
+test("agrees with JavaScript's RegExp on the shared syntax", async () => {
   const text = fc.string({
     unit: fc.constantFrom('a', 'b', 'c', '1', ' ', '.', '\n'),
     maxLength: 12,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(expression, text, (expr, subject) => {
       assert.equal(matchesExpression(expr, subject), new RegExp(expr, 'u').test(subject));
     }),

@@ -17,10 +17,10 @@ test('timers fire in order of their deadlines, and cancelled timers do not fire'
   assert.equal(timers.wakeAt(), Infinity);
 });
 
-test('a timer fires at exactly wakeAt despite floating-point rounding', () => {
+test('a timer fires at exactly wakeAt despite floating-point rounding', async () => {
   const time = fc.double({ min: 0, max: 1e9, noNaN: true });
   const delay = fc.double({ min: 0, max: 1000, noNaN: true });
-  fc.assert(
+  await fc.assert(
     fc.property(time, fc.array(delay, { minLength: 1, maxLength: 20 }), (start, delays) => {
       const timers = new Timers(() => {});
       timers.advance(start);

@@ -38,12 +38,12 @@ test('compresses to the same bytes as Go, and decompresses them', () => {
   }
 });
 
-test('arbitrary bytes round-trip', () => {
+test('arbitrary bytes round-trip', async () => {
   const anything = fc.oneof(
     fc.uint8Array({ maxLength: 20_000 }),
     fc.uint8Array({ min: 1, max: 3, maxLength: 20_000 }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(anything, (plain) => {
       assert.deepEqual(decompressLzw(compressLzw(plain), plain.length), plain);
     }),
@@ -63,8 +63,8 @@ test('rejects truncated input', () => {
   }
 });
 
-test('never throws or exceeds the size limit on arbitrary input', () => {
-  fc.assert(
+test('never throws or exceeds the size limit on arbitrary input', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 2000 }), (garbage) => {
       const plain = decompressLzw(garbage, 5000);
       assert.ok(plain === undefined || plain.length <= 5000);

@@ -51,8 +51,8 @@ const anySample = fc.record(
   { noNullPrototype: true },
 );
 
-test('values round-trip', () => {
-  fc.assert(
+test('values round-trip', async () => {
+  await fc.assert(
     fc.property(anySample, (value) => {
       const decoded = decode(sample, encode(sample, value));
       assert.ok(decoded.problem === undefined, decoded.problem);
@@ -61,8 +61,8 @@ test('values round-trip', () => {
   );
 });
 
-test('the reference implementation decodes our output', () => {
-  fc.assert(
+test('the reference implementation decodes our output', async () => {
+  await fc.assert(
     fc.property(anySample, (value) => {
       // The reference implementation decodes maps to objects, and rejects this key.
       fc.pre(!value.table.has('__proto__'));
@@ -82,8 +82,8 @@ test('the reference implementation decodes our output', () => {
   );
 });
 
-test('decodes the reference output: new format, any field order, unknown fields', () => {
-  fc.assert(
+test('decodes the reference output: new format, any field order, unknown fields', async () => {
+  await fc.assert(
     fc.property(anySample, fc.anything({ maxDepth: 2 }).filter(isPlain), (value, unknownField) => {
       const written = oracleEncode({
         ID: value.id,
