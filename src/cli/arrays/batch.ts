@@ -70,7 +70,10 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
     usesIndex:
       texts.some((text) => text.includes('{#}')) ||
       [call.script, ...scripts].some((text) => text.includes('MUSTER_INDEX')),
-    ...(scanned && earlier && { synced: syncedTreeOf(scanned, earlier, startedAtMs) }),
+    ...(scanned &&
+      earlier && {
+        synced: syncedTreeOf(scanned, earlier, startedAtMs, [call.script, ...scripts]),
+      }),
   };
 
   const current = new Map<number, RecordEntry>();

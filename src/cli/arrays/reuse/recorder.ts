@@ -8,7 +8,7 @@ import { FileChecker, type FileState, resultState } from '../../../client/delive
 import type { MusterClient } from '../../../client/muster-client.ts';
 import type { JobArrayResultView } from '../../../core/tasks/arrays/api.ts';
 import { type BatchPlan, keyOf } from './batch-plan.ts';
-import { allFiles, allLinks } from './synced-tree.ts';
+import { allFiles, allLinks, mentionedPaths } from './synced-tree.ts';
 
 /** An item with more output is not recorded, so it always runs. */
 const stdoutBytesMax = 16 << 20;
@@ -100,7 +100,11 @@ export class Recorder {
     const inputs = await this.#completed(
       files.map((path) => [path, synced.versions[path] ?? '', '']),
     );
-    const parts = [allLinks, ...opened.filter((path) => path === allFiles || /(^|\/)$/.test(path))];
+    const parts = [
+      allLinks,
+      mentionedPaths,
+      ...opened.filter((path) => path === allFiles || /(^|\/)$/.test(path)),
+    ];
     const digests = Object.fromEntries(parts.map((part) => [part, synced.digests[part] ?? '']));
     const key = hash('sha256', JSON.stringify([recipe, inputs, digests]), 'base64url');
     return { key, recipe, inputs, results: [], digests };

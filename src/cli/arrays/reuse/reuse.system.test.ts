@@ -79,6 +79,23 @@ test('with --sync, an item depends on the files and directories that it opened',
   assert.equal(readTree(directory)['out/a'], '1editedadded');
 });
 
+test('with --sync, an item runs again when a file that its command or script names appears', async () => {
+  const script =
+    '#!/bin/sh\necho "ran $1" >&2; cat "$1" "$3" ./conf/local >"$2" 2>/dev/null; true\n';
+  const directory = project({ ...sources, 'work.sh': script });
+  const batch = batchIn(directory, './work.sh {} out/{/} extra');
+  const countAfter = async (change: Tree) => {
+    writeTree(directory, change);
+    return (await batch('--sync', '--output', 'out/{/}', '--reuse')).ran.length;
+  };
+  assert.equal(await countAfter({}), 3);
+  assert.equal(await countAfter({ unrelated: '' }), 0);
+  assert.equal(await countAfter({ extra: 'x' }), 3);
+  assert.equal(await countAfter({ 'conf/local': 'y' }), 3);
+  assert.equal(await countAfter({}), 0);
+  assert.equal(readTree(directory)['out/a'], '1xy');
+});
+
 test('an item keeps its number, and runs again if that changes', async () => {
   const directory = project(sources);
   const batch = batchIn(directory, './work.sh {} out/{#}');

@@ -13,7 +13,7 @@ export interface SyncedTree {
   readonly versions: Readonly<Record<string, string>>;
   /** The files that count as absent from their directories. */
   readonly unlisted: readonly string[];
-  /** By the path of a directory with a final slash, the digest of its names. Also has the two keys below. */
+  /** By the path of a directory with a final slash, the digest of its names. Also has the keys below. */
   readonly digests: Readonly<Record<string, string>>;
 }
 
@@ -21,21 +21,30 @@ export interface SyncedTree {
 export const allFiles = '/files';
 /** The digest of all symbolic links. A node reports only the file that a link leads to. */
 export const allLinks = '/links';
+/** The digest of the paths that the command mentions, and that exist. A node reports no failed lookup. */
+export const mentionedPaths = '/mentioned';
 
 export const pathOfEntry = ({ path }: { readonly path: string }): string =>
   /[\\\x80-\xff]/.test(path) ? textOfName(Buffer.from(path, 'latin1')) : path;
+
+/** The text can be in any language, so every run of characters that are usual in paths counts. */
+const pathWordsIn = (text: string) =>
+  text.split(/[^\p{L}\p{N}_.+@/-]+/u).map((word) => word.replace(/^\.?\/|\/$/g, ''));
 
 /**
  * The results of earlier runs of the same command, and their directories, count as absent,
  * because a command that lists a directory would otherwise always find a change.
  * A result that existed before the command ran stays in its directory.
+ * @param commandTexts The command line and its scripts.
  */
 export function syncedTreeOf(
   { entries }: ScannedDirectory,
   { paths: results, edited }: Readonly<Record<'paths' | 'edited', ReadonlySet<string>>>,
   scannedAtMs: number,
+  commandTexts: readonly string[],
 ): SyncedTree {
   const versions = new Map<string, string>();
+  const words = new Set(commandTexts.flatMap(pathWordsIn));
   const unlisted = results.difference(edited);
   const parts = new Map<string, Set<string>>([allFiles, allLinks].map((key) => [key, new Set()]));
   const add = (key: string, text: string) =>
@@ -47,8 +56,10 @@ export function syncedTreeOf(
     if (entry.type === 'directory' || unlisted.has(path)) continue;
     if (!results.has(path))
       add(entry.type === 'link' ? allLinks : allFiles, `${path}\0${entry.link ?? entry.version}`);
-    for (const child of [...directoriesAbove(path).slice(1), path])
+    for (const child of [...directoriesAbove(path).slice(1), path]) {
       add(directoryOf(child.slice(0, -1)), child);
+      if (words.has(child.replace(/\/$/, ''))) add(mentionedPaths, child);
+    }
   }
   const digests = [...parts].map(
     ([key, texts]) => [key, hash('sha256', [...texts].join('\0'))] as const,
