@@ -66,7 +66,7 @@ const constructors = {
   Record: (keys: { readonly pattern?: string }, values: TSchema, options?: Options) => ({
     type: 'object',
     additionalProperties: false,
-    patternProperties: { [keys.pattern ?? '^.*$']: values },
+    patternProperties: { [keys.pattern ?? '^[\\s\\S]*$']: values },
     ...options,
   }),
   String: (options?: Options) => ({ type: 'string', ...options }),
