@@ -167,7 +167,7 @@ test('a rolling update stays available, adds at most one replica and terminates'
     fc.property(
       fc.integer({ min: 1, max: 6 }),
       fc.integer({ min: 1, max: 6 }),
-      fc.iterator(fc.nat(3)),
+      fc.iterator(fc.nat(3), { minLength: Infinity }),
       (before, replicas, chance) => {
         let tasks = Array.from({ length: before }, () => replica());
         for (let step = 0; step < 200; step++) {

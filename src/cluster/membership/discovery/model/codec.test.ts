@@ -203,7 +203,7 @@ describe('beacon codec', () => {
     await fc.assert(
       fc.property(
         fc.string({ maxLength: 3000, unit: 'grapheme' }),
-        fc.iterator(fc.nat()),
+        fc.iterator(fc.nat(), { minLength: Infinity }),
         (name, order) => {
           const packed = packDescriptor(testCrypto.sha256, { name });
           const parts = packed.parts

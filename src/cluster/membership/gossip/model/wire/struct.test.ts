@@ -65,7 +65,7 @@ test('the reference implementation decodes our output', async () => {
   await fc.assert(
     fc.property(anySample, (value) => {
       // The reference implementation decodes maps to objects, and rejects this key.
-      fc.pre(!value.table.has('__proto__'));
+      fc.pre(!['__proto__', 'constructor', 'prototype'].some((key) => value.table.has(key)));
       const read = oracleDecode(encode(sample, { ...value, raw: new Uint8Array(0) }));
       assert.deepEqual(read, {
         Flag: value.flag,
