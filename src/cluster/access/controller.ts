@@ -113,7 +113,7 @@ export class Authoriser {
       'reading logs, outputs and specs requires ownership, a grant or the admin role',
       {
         details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}${this.sharing === 'on' ? '; colleagues share only tasks without --private, secrets, storage or host access' : ''}`,
-        suggestion: `its owner can run muster tasks grant or muster services grant${this.sharing === 'on' ? '' : '; an admin can let colleagues read tasks with users.sharing = "on"'}`,
+        suggestion: `its owner can run muster tasks grant, muster schedules grant or muster services grant${this.sharing === 'on' ? '' : '; an admin can let colleagues read tasks with users.sharing = "on"'}`,
       },
     );
   }

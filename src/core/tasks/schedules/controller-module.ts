@@ -5,7 +5,7 @@ import { checkPlan, planChange } from '../../../domain/changes/plan.ts';
 import { comparableSpec, specLosses } from '../../../domain/changes/spec-changes.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { type TaskSpec, withoutControllerFields } from '../../../domain/tasks/spec.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { MusterError, reworded } from '../../../lib/errors.ts';
 import { pick } from '../../../lib/pick.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { ownedBy } from '../../../lib/principals.ts';
@@ -172,7 +172,12 @@ export function scheduleOperations(
     run: async ({ id }, { caller, commit }) => {
       const schedule = findSchedule(deps, caller, id);
       const isGranted = access.hasScheduleGrant(caller, schedule);
-      access.require(caller, 'schedule.start', { ...schedule, isGranted });
+      try {
+        access.require(caller, 'schedule.start', { ...schedule, isGranted });
+      } catch (error) {
+        const grant = `muster schedules grant ${schedule.id} ${caller.principal.actor}`;
+        throw reworded(error, { suggestion: `its owner can allow that with: ${grant}` });
+      }
       checkRestart(caller, schedule);
       queue.checkCapacity(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);
