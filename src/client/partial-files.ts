@@ -9,9 +9,7 @@ import { lstat, readdir, rm } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path/posix';
 import { localPath } from '../lib/byte-names.ts';
-
-/** The hidden directory in which Muster keeps its own files, beside the results. */
-export const ownDirectoryName = '.muster';
+import { isOwnDirectory } from './own-directory.ts';
 
 /** Each directory is listed once, or again after this many others. */
 const cleanedMax = 1000;
@@ -34,7 +32,7 @@ export async function newPartialPath(top: string, directory: string): Promise<st
 
 /** Whether an entry of a directory is one of Muster's own, which is never sent to a task. */
 export function isOwnFile(name: string): boolean {
-  return name === ownDirectoryName || /^\.muster-[0-9a-f-]+\.tmp$/.test(name);
+  return isOwnDirectory(name) || /^\.muster-[0-9a-f-]+\.tmp$/.test(name);
 }
 
 async function removeLeftovers(top: string, directory: string): Promise<void> {

@@ -10,13 +10,26 @@ import re
 import shutil
 from pathlib import Path
 
-OWN_NAME = ".muster"
 _BY_PRODUCT = re.compile(r"(^|/)(\.|__pycache__(/|$))")
+
+
+def is_own_directory(name: str) -> bool:
+    return re.fullmatch(r"\.muster(-\d+)?", name) is not None
+
+
+def _own_directory_in(root: Path) -> Path:
+    """Its content is private, so a second user of a shared directory gets ``.muster-2``, and so on."""
+    candidates = (root / (".muster" if number == 1 else f".muster-{number}") for number in itertools.count(1))
+    return next(
+        own
+        for own in candidates
+        if all(os.access(path, os.W_OK) for path in (own, own / "replaced") if os.path.exists(path))
+    )
 
 
 def is_own_file(name: str) -> bool:
     """Whether an entry of a directory is one of Muster's own, which is never sent to a task."""
-    return name == OWN_NAME or re.fullmatch(r"\.muster-[0-9a-f-]+\.tmp", name) is not None
+    return is_own_directory(name) or re.fullmatch(r"\.muster-[0-9a-f-]+\.tmp", name) is not None
 
 
 def is_by_product(path: str) -> bool:
@@ -73,7 +86,7 @@ class LocalDirectory:
         """Keeps the file or link at ``place``, which the caller is about to replace."""
         if not (place.is_symlink() or place.is_file()):
             return
-        own = self.root / OWN_NAME
+        own = _own_directory_in(self.root)
         if not (own / "replaced").resolve().is_relative_to(self.root.resolve()):
             raise PermissionError(f"{own} is a symbolic link that points outside {self.root}")
         own.mkdir(exist_ok=True)

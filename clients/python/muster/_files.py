@@ -22,7 +22,7 @@ from pathlib import Path, PurePosixPath
 from typing import IO, Any, Callable, Iterator, Mapping, NamedTuple, Sequence
 
 from ._api import Api, MusterError, segment
-from ._directory import OWN_NAME, LocalDirectory, is_by_product
+from ._directory import LocalDirectory, is_by_product, is_own_directory
 
 _CHUNK_BYTES = 1 << 20
 #: The node writes a large file to disk before it responds.
@@ -117,7 +117,7 @@ def download(api: Api, task: Mapping[str, Any], patterns: Sequence[str], directo
         path, is_named = entry.path, _matches(named, entry.path)
         is_directory = entry.content is None and entry.link is None
         seen.add(entry.output)
-        refusal = "the path is hidden" if path.split("/")[0] == OWN_NAME else None
+        refusal = "the path is hidden" if is_own_directory(path.split("/")[0]) else None
         # The user may have edited the local file since it was sent.
         if entry.is_unchanged and local.is_current and os.path.lexists(directory / path):
             local.touch(path, entry.time_ms or 0)

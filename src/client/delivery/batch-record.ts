@@ -8,7 +8,7 @@
 import { hash, randomUUID } from 'node:crypto';
 import * as fs from 'node:fs';
 import { crc32 } from 'node:zlib';
-import { ownDirectoryName } from '../partial-files.ts';
+import { ownDirectoryIn } from '../own-directory.ts';
 import type { FileState } from './file-states.ts';
 import { createOwnDirectory } from './local-directory.ts';
 
@@ -49,7 +49,7 @@ export class BatchRecord {
 
   constructor(directory: string) {
     this.#directory = directory;
-    this.#own = `${directory}/${ownDirectoryName}`;
+    this.#own = `${directory}/${ownDirectoryIn(directory)}`;
   }
 
   /** Returns the entries by their keys, oldest first. */

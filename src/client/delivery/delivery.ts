@@ -19,7 +19,7 @@ import {
   saveOutputs,
 } from '../files.ts';
 import type { Download, MusterClient } from '../muster-client.ts';
-import { ownDirectoryName } from '../partial-files.ts';
+import { isOwnDirectory } from '../own-directory.ts';
 import { Clashes } from './clashes.ts';
 import { LocalDirectory } from './local-directory.ts';
 import { type Selection, selectOutputs } from './selection.ts';
@@ -161,7 +161,7 @@ export class Delivery {
     const path = subdirectory === '' ? entry.path : `${subdirectory}/${entry.path}`;
     const isOther = !isNamed(selection, entry.path);
     if (except?.(entry.path) || (isOther && !takesOthers(selection))) return 'unselected';
-    if (path.split('/', 1)[0] === ownDirectoryName) return { path, reason: 'the path is hidden' };
+    if (isOwnDirectory(path.split('/', 1).join())) return { path, reason: 'the path is hidden' };
     // The user may have edited the local file since it was sent.
     if (isUnchanged && directory.isCurrent && directory.has(path)) return 'present';
     if (!isOther) return 'save';

@@ -11,7 +11,7 @@ import { localPath } from '../../lib/byte-names.ts';
 import { isWindows, withSlashes } from '../../lib/operating-system.ts';
 import { forEachConcurrently } from '../../lib/slots.ts';
 import { directoryFor, hashFile, type SavedFile } from '../files.ts';
-import { ownDirectoryName } from '../partial-files.ts';
+import { ownDirectoryIn } from '../own-directory.ts';
 
 type NativePath = string | Buffer;
 
@@ -25,7 +25,7 @@ const fsync = promisify(fs.fsync);
 /** Creates Muster's own directory in `directory`, hidden from Git, and resolves with its path. */
 export async function createOwnDirectory(directory: string): Promise<string> {
   const top = withSlashes(fs.realpathSync(directory));
-  const own = join(top, await directoryFor(top, `${ownDirectoryName}/.gitignore`));
+  const own = join(top, await directoryFor(top, `${ownDirectoryIn(top)}/.gitignore`));
   if (!statOf(`${own}/.gitignore`)) fs.writeFileSync(`${own}/.gitignore`, '*\n');
   return own;
 }
@@ -45,7 +45,7 @@ export class LocalDirectory {
   constructor(directory: string, id: string) {
     this.root = withSlashes(fs.realpathSync(directory));
     this.isCurrent = this.root === realPathOf('.');
-    this.#replaced = `${ownDirectoryName}/replaced/${id}`;
+    this.#replaced = `${ownDirectoryIn(this.root)}/replaced/${id}`;
   }
 
   /** The number of replaced files, and the directories that hold them, relative to the root. */

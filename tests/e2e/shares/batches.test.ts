@@ -227,6 +227,14 @@ describe('batches in a share', () => {
     assert.deepEqual(treeOf(pathOf('archive')), before);
   });
 
+  test('a batch runs where another user has run one', async () => {
+    const destination = pathOf('results/old');
+    fs.chownSync(join(destination, '.muster'), owner + 1, owner + 1);
+    const batch = ['cp {} {.}.copy', ':::', '*.txt'];
+    await succeed(['map', '--share', 'archive/old', '--output-share', 'results/old', ...batch]);
+    assert.ok(['e.copy', '.muster-2/record'].every((it) => fs.existsSync(join(destination, it))));
+  });
+
   test('a colleague needs a grant, and reads only what Unix permissions and the directory allow', async () => {
     const inbox = pathOf('inbox');
     fs.chownSync(join(inbox, 'private.txt'), owner + 1, owner + 1);

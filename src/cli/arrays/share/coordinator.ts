@@ -4,7 +4,7 @@
  */
 import { connectAsAttempt } from '../../../client/attempt-client.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
-import { ownDirectoryName } from '../../../client/partial-files.ts';
+import { ownDirectoryIn } from '../../../client/own-directory.ts';
 import { retryWhileUnavailable } from '../../../client/reconnecting.ts';
 import { mountPointOf } from '../../../domain/tasks/share-batch.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -64,7 +64,7 @@ export async function main(_args: readonly string[], env: Environment): Promise<
     if (!spec || !batch) throw new MusterError('NOT_FOUND', `the task ${id} has no batch`);
     const destination = mountPointOf(batch.destination ?? batch.directory);
     // The plan of a job array must outlast this attempt.
-    const cache = `${destination}/${ownDirectoryName}/cache`;
+    const cache = `${destination}/${ownDirectoryIn(destination)}/cache`;
     cli = new CoordinatorCli({ ...env, XDG_CACHE_HOME: cache }, client);
     return await new ShareRun(cli, client, spec, batch, stopping.signal).run();
   } catch (error) {

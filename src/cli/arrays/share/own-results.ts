@@ -8,12 +8,10 @@
 import { hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { posix } from 'node:path';
-import { ownDirectoryName } from '../../../client/partial-files.ts';
+import { isOwnDirectory, ownDirectoryIn } from '../../../client/own-directory.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { textOfPath } from '../../../lib/byte-names.ts';
 import type { Exclusions } from './patterns.ts';
-
-const listsIn = (directory: string) => posix.join(directory, ownDirectoryName, 'results');
 
 export class OwnResults implements Exclusions {
   readonly #keys: readonly string[];
@@ -33,10 +31,14 @@ export class OwnResults implements Exclusions {
   }
 
   load(directory: string): void {
-    const lists = listsIn(directory);
-    if (this.#loaded.has(directory) || !isReadable(lists)) return;
+    if (this.#loaded.has(directory) || !isReadable(directory || '.')) return;
     this.#loaded.add(directory);
-    const prefix = directory && textOfPath(directory);
+    for (const own of fs.readdirSync(directory || '.').filter(isOwnDirectory))
+      this.#loadLists(posix.join(directory, own, 'results'), directory && textOfPath(directory));
+  }
+
+  #loadLists(lists: string, prefix: string): void {
+    if (!isReadable(lists)) return;
     for (const name of fs.readdirSync(lists))
       if (
         name.split('.').some((key, at) => key === this.#keys[at]) &&
@@ -54,7 +56,7 @@ export class OwnResults implements Exclusions {
    * whole directory.
    */
   add(paths: readonly string[]): void {
-    const lists = listsIn(this.#destination);
+    const lists = posix.join(this.#destination, ownDirectoryIn(this.#destination), 'results');
     const file = `${lists}/${this.#keys.join('.')}`;
     const listed = (this.#listed ??= new Set(fs.existsSync(file) ? readList(file) : []));
     const added = paths.filter((path) => !listed.has(path) && listed.add(path));

@@ -1,6 +1,6 @@
 /** Expands the patterns of a batch in the current directory, like a shell with `globstar` and `nullglob`. */
 import { type Dirent, readdirSync } from 'node:fs';
-import { ownDirectoryName } from '../../../client/partial-files.ts';
+import { isOwnDirectory } from '../../../client/own-directory.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { isPattern } from '../../../domain/tasks/share-batch.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
@@ -58,12 +58,12 @@ function findMatches(pattern: string, excluded: Exclusions, problems: Set<string
 
   function visit(directory: string, states: readonly PatternState[]): void {
     const entries = entriesOf(directory, problems);
-    if (entries.some(({ name }) => name === ownDirectoryName)) excluded.load(directory);
+    if (entries.some(({ name }) => isOwnDirectory(name))) excluded.load(directory);
     const literals = new Set(states.flatMap((it) => [...(literalNames([it]) ?? [])]));
     for (const entry of entries) {
       const { name } = entry;
       if (entry.isFile() && !endings.some((it) => name.endsWith(it))) continue;
-      const next = name === ownDirectoryName ? [] : followPatterns(states, name, effort);
+      const next = isOwnDirectory(name) ? [] : followPatterns(states, name, effort);
       if (next.length === 0) continue;
       const isMatch = next.some(isFullyMatched);
       if (!isMatch && entry.isFile()) continue;
