@@ -71,6 +71,7 @@ const forms: readonly FormCase[] = [
   { path: '/policies', button: 'Set price…', values: { Price: '0.5' } },
   { path: '/schedules', button: 'Create schedule…' },
   { path: '/schedules', button: 'Edit…' },
+  { path: '/schedules', button: 'Grants…' },
   { path: '/secrets', button: 'Set secret…' },
   { path: '/secrets', button: 'Grants…' },
   { path: '/memory', button: 'Allocate…', values: { Size: '1m' } },
@@ -177,6 +178,16 @@ async function commonValues(t: TestContext) {
 
 let nameCount = 0;
 
+let repositoryCount = 0;
+
+/** Each new backup needs an unused directory, and a restore reads the first of them. */
+async function localRepository(form: Locator, button: string): Promise<Record<string, string>> {
+  const placeholder = '/mnt/usb/backups';
+  if ((await form.getByPlaceholder(placeholder, { exact: true }).count()) === 0) return {};
+  const number = button.startsWith('Restore') ? 1 : ++repositoryCount;
+  return { [placeholder]: join(directory, `backups-${number}`) };
+}
+
 /** @param values By label or by placeholder. */
 async function fill(form: Locator, values: Readonly<Record<string, string>>): Promise<void> {
   for (const input of await form.locator('label.field :is(input, textarea, select)').all()) {
@@ -227,8 +238,8 @@ for (const formCase of forms) {
       const revealed = (await choicesOf(form)).filter(([label]) => !known.has(label));
       for (const [label] of revealed) known.add(label);
       combinations.push(...revealed.map((choice) => [...choices, choice]));
-      const unused = { '/mnt/usb/backups': join(directory, `backups-${++nameCount}`) };
-      await fill(form, { ...common, ...unused, ...valuesWith[choices.at(-1)?.[0] ?? ''] });
+      const local = await localRepository(form, button);
+      await fill(form, { ...common, ...local, ...valuesWith[choices.at(-1)?.[0] ?? ''] });
       faults.push(...(await submit(form)).map((it) => `${choices.join(' ')}: ${it}`));
     }
     assert.deepEqual(faults, []);

@@ -1,4 +1,4 @@
-/** The dialog that manages the grants on a service, volume, secret or share. */
+/** The dialog that manages the grants on a service, volume, secret, share, task or schedule. */
 
 import { useSignal } from '@preact/signals';
 import {

@@ -32,6 +32,7 @@ import {
   plural,
   sanitise,
 } from '../../model/format.ts';
+import { GrantsButton } from '../services/grants.tsx';
 import { ArrayTimeline } from './array-timeline.tsx';
 import { editHref } from './submit-panel.tsx';
 import { FileList } from './task-files.tsx';
@@ -83,6 +84,7 @@ function Actions({ array, onChanged }: ArrayProps & { readonly onChanged: () => 
           Edit and run…
         </a>
       )}
+      {mayManage(array) && <GrantsButton kind="task" name={id} mayGrant />}
       {mayManage(array) && array.running > 0 && (
         <ConfirmButton
           label="Restart…"

@@ -11,6 +11,7 @@ import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.t
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { ago, plural, sanitise, timeInZone, until } from '../../model/format.ts';
+import { GrantsButton } from '../services/grants.tsx';
 import { CreateSchedule, EditSchedule } from './schedule-form.tsx';
 
 /** Lists the cron schedules, and creates, edits, runs, pauses, resumes and removes them. */
@@ -110,8 +111,16 @@ export function Schedules() {
           },
         ]}
         actions={(schedule) =>
-          mayManage(schedule) && (
+          mayManage(schedule) ? (
             <Actions schedule={schedule} isBusy={isBusy} change={change} onChanged={refresh} />
+          ) : (
+            // A grant shows the whole schedule, and allows a start.
+            maySubmit() &&
+            !schedule.is_summary && (
+              <button type="button" disabled={isBusy} onClick={() => change('run', schedule)}>
+                Run now
+              </button>
+            )
           )
         }
       />
@@ -150,6 +159,7 @@ function Actions({
       <DialogButton label="Edit…" onClosed={onChanged}>
         {(onClose) => <EditSchedule schedule={schedule} onClose={onClose} />}
       </DialogButton>
+      <GrantsButton kind="schedule" name={schedule.id} mayGrant />
       <ConfirmButton
         label="Remove…"
         class="dangerous"
