@@ -14,6 +14,7 @@ import { type TestBed, untilOnline, useTestBed } from '../support/test-bed.ts';
 const owner = 12_345;
 /** The space on the controller for a user who is not an admin. */
 const quotaMiB = 8;
+const withQuota = { env: { MUSTER_FILES_ACCOUNT_MAX: `${quotaMiB}m` } };
 const never = '0 3 29 2 *';
 /** The result matches the pattern of the items. A corrupt file leaves a partial one. */
 const script = `#!/bin/sh
@@ -53,9 +54,7 @@ describe('batches in a share', () => {
 
   useTestBed(async (testBed) => {
     bed = testBed;
-    [controller, nas, laptop] = await bed.cluster(['controller', 'nas', 'laptop'], {
-      env: { MUSTER_FILES_ACCOUNT_MAX: `${quotaMiB}m` },
-    });
+    [controller, nas, laptop] = await bed.cluster(['controller', 'nas', 'laptop'], withQuota);
     home = await bed.sharedDirectory('project');
     fs.writeFileSync(join(home, 'shrink.sh'), script, { mode: 0o755 });
     addPhotos({ 'a.txt': 'a', '2026/b c.txt': 'b', '2026/ü/d.txt': 'd', 'notes.md': 'no item' });
@@ -165,7 +164,7 @@ describe('batches in a share', () => {
     const id = await startRun();
     await untilHalfway(earlier?.id);
     await controller.kill();
-    await controller.up();
+    await controller.up(withQuota);
     await untilOnline(controller, 3);
     const run = await untilEnded(id);
     assert.deepEqual([run.state, ...countsOf(run)], ['completed', 15, 10, 0]);
