@@ -30,6 +30,12 @@ export const config: UserConfig<DefaultTheme.Config> = {
     build: { chunkSizeWarningLimit: 4000 },
     plugins: [checkBundle('site')],
   },
+  vue: {
+    script: {
+      // With the default, Vue starts a TypeScript server for each component, and the build never exits.
+      fs: { fileExists: existsSync, readFile: (path) => readFileSync(path, 'utf8') },
+    },
+  },
   themeConfig: {
     logo,
     // `target` makes the browser load these pages, which the site's router does not know.
