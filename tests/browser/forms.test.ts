@@ -49,6 +49,17 @@ const repository = { 'Password to save': password, 'Repeat the password': passwo
 // A destination can be chosen only once, so the choice of a password must exist from the start.
 await writeFile(join(directory, 'password'), password);
 await muster('secrets', 'create', 'RESTIC_PASSWORD', join(directory, 'password'));
+const localDestination = '/mnt/usb/backups';
+const existing = join(directory, 'backups');
+await muster('volumes', 'create', 'saved', '--on', node);
+await muster(
+  'backup',
+  'saved',
+  '--to',
+  `${node}:${existing}`,
+  '--password-secret',
+  'RESTIC_PASSWORD',
+);
 
 /** A later form can use what an earlier one has created. */
 const forms: readonly FormCase[] = [
@@ -92,7 +103,11 @@ const forms: readonly FormCase[] = [
     values: { 'Volume, project or service': 'data', 'Node for the copy': 'second' },
   },
   { path: '/backups', button: 'New backup…', values: repository },
-  { path: '/backups', button: 'Restore from a repository…', values: repository },
+  {
+    path: '/backups',
+    button: 'Restore from a repository…',
+    values: { ...repository, [localDestination]: existing },
+  },
   { path: '/pools', button: 'Add pool…' },
   { path: '/nodes/second', button: 'Edit rules…' },
   { path: '/nodes/second', button: 'Stop lending…' },
@@ -178,16 +193,6 @@ async function commonValues(t: TestContext) {
 
 let nameCount = 0;
 
-let repositoryCount = 0;
-
-/** Each new backup needs an unused directory, and a restore reads the first of them. */
-async function localRepository(form: Locator, button: string): Promise<Record<string, string>> {
-  const placeholder = '/mnt/usb/backups';
-  if ((await form.getByPlaceholder(placeholder, { exact: true }).count()) === 0) return {};
-  const number = button.startsWith('Restore') ? 1 : ++repositoryCount;
-  return { [placeholder]: join(directory, `backups-${number}`) };
-}
-
 /** @param values By label or by placeholder. */
 async function fill(form: Locator, values: Readonly<Record<string, string>>): Promise<void> {
   for (const input of await form.locator('label.field :is(input, textarea, select)').all()) {
@@ -238,8 +243,8 @@ for (const formCase of forms) {
       const revealed = (await choicesOf(form)).filter(([label]) => !known.has(label));
       for (const [label] of revealed) known.add(label);
       combinations.push(...revealed.map((choice) => [...choices, choice]));
-      const local = await localRepository(form, button);
-      await fill(form, { ...common, ...local, ...valuesWith[choices.at(-1)?.[0] ?? ''] });
+      const unused = { [localDestination]: join(directory, `backups-${++nameCount}`) };
+      await fill(form, { ...unused, ...common, ...valuesWith[choices.at(-1)?.[0] ?? ''] });
       faults.push(...(await submit(form)).map((it) => `${choices.join(' ')}: ${it}`));
     }
     assert.deepEqual(faults, []);
