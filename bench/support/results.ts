@@ -64,8 +64,8 @@ The figures come from shared virtual machines, where absolute values vary by a f
 goals are therefore ratios (×) to another program that was measured in the same run. **Bold** marks a missed goal.
 
 The figures of \`batches\` are medians of three rounds, in turns with the peer, for the executable of \`npm run build\`. The
-files are random, and their sizes vary by half around the stated one. The command is \`tr\`, so copying dominates. Other
-work kept the machine at a load average of 8 to 17 during the recorded run, which covers only the rows for one machine.
+files are random, and their sizes vary by half around the stated one. The command is \`tr\`, so copying dominates.
+The recorded run lacks the row for \`--sync\`.
 
 | Figure | Goal | Measured | Benchmark | Run |
 |---|---|---|---|---|
