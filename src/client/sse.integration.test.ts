@@ -61,7 +61,7 @@ test('multi-byte characters and CRLF survive one-byte chunks', () => {
 });
 
 test('an oversized line or event throws instead of exhausting memory', () => {
-  const line = bytes('x'.repeat(1 << 20));
+  const line = bytes(`data: ${'x'.repeat(1 << 20)}`);
   const dataLine = bytes(`data: ${'x'.repeat(1 << 20)}\n`);
   for (const chunk of [line, dataLine]) {
     const decoder = new SseDecoder();

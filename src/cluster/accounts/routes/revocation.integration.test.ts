@@ -279,8 +279,10 @@ const testedElsewhere: Readonly<Record<string, string>> = {
   'admin controllers remove': 'tests/e2e/high-availability/controllers.test.ts',
   'mem grant': 'src/apps/memory/node.system.test.ts',
   'nodes gateway': 'src/core/nodes/trust.integration.test.ts',
+  'schedules grant': 'src/core/tasks/share-batches/share-batches.integration.test.ts',
   'services grant': 'src/apps/services/grants/api.integration.test.ts',
   'system shares grant': 'src/apps/services/grants/api.integration.test.ts',
+  'tasks grant': 'src/cluster/access/colleagues.integration.test.ts',
   'volumes grant': 'src/apps/services/grants/api.integration.test.ts',
 };
 
