@@ -12,7 +12,7 @@ import { MusterError } from '../../../../lib/errors.ts';
 import type { AuthorityFiles, SigningAuthority } from '../../identity/ports.ts';
 import { p256KeyPem, testAuthority, testNode } from '../testing/certificates.ts';
 import { createAuthority, openAuthority } from './authority.ts';
-import { importKeyPair, signatureAlgorithm, x509Library } from './library.ts';
+import { x509Library } from './library.ts';
 
 const run = promisify(execFile);
 const dayMs = 86_400_000;
@@ -49,24 +49,14 @@ async function stolenKeyCertificate(
   name: { readonly type: 'dns' | 'ip'; readonly value: string },
   stolen = files,
 ): Promise<string> {
-  const x509 = await x509Library();
-  const ca = await importKeyPair(stolen.keyPem);
-  const { publicKey } = await importKeyPair(p256KeyPem());
-  const certificate = await x509.X509CertificateGenerator.create({
-    serialNumber: '11',
-    subject: 'CN=thief',
-    issuer: new x509.X509Certificate(stolen.certificatePem).subjectName,
-    publicKey,
-    signingKey: ca.privateKey,
-    signingAlgorithm: signatureAlgorithm,
-    extensions: [
-      new x509.BasicConstraintsExtension(false, undefined, true),
-      new x509.SubjectAlternativeNameExtension([name]),
-      await x509.SubjectKeyIdentifierExtension.create(publicKey),
-      await x509.AuthorityKeyIdentifierExtension.create(ca.publicKey),
-    ],
-  });
-  return certificate.toString('pem');
+  await writeFile(join(directory, 'stolen.pem'), `${stolen.certificatePem}\n${stolen.keyPem}`);
+  await writeFile(join(directory, 'thief.pem'), p256KeyPem());
+  const options = [
+    ...['-config', '/dev/null', '-key', 'thief.pem', '-subj', '/CN=thief', '-CA', 'stolen.pem'],
+    ...['-addext', 'basicConstraints=critical,CA:FALSE'],
+    ...['-addext', `subjectAltName=${name.type.toUpperCase()}:${name.value}`],
+  ];
+  return (await run('openssl', ['req', '-x509', ...options], { cwd: directory })).stdout;
 }
 
 test('openssl accepts a node certificate for both ends of a connection', async () => {
