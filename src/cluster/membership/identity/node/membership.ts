@@ -32,9 +32,14 @@ export function createMembershipState(
 ): Pick<NodeContext, 'membership' | 'credentials' | 'changeMembership'> {
   let current = joined;
   let saving: Promise<void> = Promise.resolve();
+  // Each request to a controller needs the credentials, and deriving them parses every certificate.
+  const derived = new WeakMap<JoinAnswer, Map<KeyPurpose, TlsCredentials>>();
   return {
     membership: () => current,
-    credentials: (purpose) => credentialsOf(identity, current, purpose),
+    credentials: (purpose = 'daemon') =>
+      derived
+        .getOrInsertComputed(current, () => new Map())
+        .getOrInsertComputed(purpose, () => credentialsOf(identity, current, purpose)),
     // Changes run sequentially, and each takes effect only after it is saved, with one exception below.
     changeMembership(change) {
       saving = saving.then(async () => {
