@@ -78,8 +78,11 @@ async function* chunks(
       const wasEnded = hasEnded || stop.aborted;
       change = Promise.withResolvers<void>();
       for (;;) {
-        const buffer = Buffer.allocUnsafe(chunkBytes);
-        const { bytesRead } = await readAt(file.fd, buffer, 0, chunkBytes, position);
+        // A turn of the thread pool costs several times as much as this call.
+        const leftBytes = fstatSync(file.fd).size - position;
+        if (leftBytes <= 0) break;
+        const buffer = Buffer.allocUnsafe(Math.min(leftBytes, chunkBytes));
+        const { bytesRead } = await readAt(file.fd, buffer, 0, buffer.length, position);
         if (bytesRead === 0) break;
         const start = buffer[0] === 0 ? await currentStart() : 0;
         if (position < start) {
