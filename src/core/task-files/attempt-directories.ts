@@ -434,8 +434,16 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async summarize(directory: string): Promise<ExitSummary> {
     const { end } = this.#items?.get(directory) ?? {};
-    if (end)
-      return { ...summaryOf(end), hasRoom: end.files.length === 0 || (await this.reclaimSpace()) };
+    if (end) {
+      const summary = summaryOf(end);
+      const tailOf = async (stream: OutputStream) =>
+        end.longLogs?.includes(stream)
+          ? await this.tail(this.#retiredPathOf(directory), stream)
+          : summary[stream];
+      const [stdout, stderr] = await Promise.all([tailOf('stdout'), tailOf('stderr')]);
+      const hasRoom = end.files.length === 0 || (await this.reclaimSpace());
+      return { ...summary, stdout, stderr, hasRoom };
+    }
     const [written, stdout, stderr] = await Promise.all([
       this.#writtenIn(directory),
       this.tail(directory, 'stdout'),
@@ -494,12 +502,14 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async retire(key: AttemptKey, keep: RetainedParts): Promise<void> {
     const directory = this.#active(key);
-    const isUnneeded =
-      this.#items?.isWaiting(directory) ||
-      (this.#items?.get(directory)?.end && !keep.output && !keep.work);
-    if (isUnneeded) {
+    const { end } = this.#items?.get(directory) ?? {};
+    const keepsLogs = keep.output && end?.longLogs !== undefined;
+    if (this.#items?.isWaiting(directory) || (end && !keep.work && (keepsLogs || !keep.output))) {
       this.#launchedAt.delete(directory);
-      return this.#items?.remove(directory);
+      this.#items?.remove(directory, { keepsLogs });
+      if (!keepsLogs) return;
+      await this.#ended.add(this.#endedDirectory(key));
+      return void (await this.reclaimSpace());
     }
     // An item needs space for its directory.
     if (this.#items?.get(directory)) await this.reclaimSpace();
@@ -519,6 +529,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     await Promise.all(unneeded.map((name) => this.#discard(join(directory, name))));
     const ended = this.#endedDirectory(key);
     using root = this.#storage.open(this.#root);
+    // After a power cut, an item can run again under its old number, and its first logs may remain.
+    if (root.stat(this.#nameOf(ended))) await this.#discard(ended);
     await root.rename(this.#nameOf(directory), this.#nameOf(ended));
     if (keep.work) await this.#retainedWork.add(ended, keep.undeclaredBytes);
     await this.#ended.add(ended);
@@ -546,9 +558,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
     stream: LogName,
     isFollowed: boolean,
   ): Promise<LogFile | undefined> {
+    const isLongLog = this.#items?.get(directory)?.end?.longLogs?.some((it) => it === stream);
     // The attempt may have been retired since the caller located it.
     using attempt =
-      this.#find(directory) ?? this.#find(join(this.#root, 'ended', basename(directory)));
+      (isLongLog ? undefined : this.#find(directory)) ?? this.#find(this.#retiredPathOf(directory));
     if (!attempt) return undefined;
     const changes = isFollowed ? changesOf(attempt, stream) : Readable.from([]);
     try {
@@ -590,6 +603,10 @@ export class FileAttemptDirectories implements AttemptDirectories {
   #has(path: string): boolean {
     using root = this.#storage.find(this.#root);
     return root?.stat(relative(this.#root, path)) !== undefined;
+  }
+
+  #retiredPathOf(directory: string): string {
+    return join(this.#root, 'ended', basename(directory));
   }
 
   #endedDirectory(key: AttemptKey): string {

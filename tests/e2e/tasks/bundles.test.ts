@@ -75,6 +75,40 @@ describe('short tasks on one node', () => {
     assert.ok(stdout === `${expected.join('\n')}\n`, stdout.slice(0, 300));
   });
 
+  test('output of any size arrives whole, and a long log needs no working directory', async () => {
+    const sizes = [0, 8192, 8193, 20_011, 65_537, 300_001, 20, 1_100_000, 70_000, 9000];
+    const items = numbers(120).map((name, at) => `${name}:${sizes[at % sizes.length]}`);
+    const { exitCode, stdout, stderr } = await node.muster(
+      ['map', '--keep-order', '--colsep', ':', 'yes {1} | head -c {2} | tee /dev/stderr'],
+      { stdin: `${items.join('\n')}\n` },
+    );
+    const expected = items
+      .map((item) => item.split(':'))
+      .map(([name, size]) => ''.padEnd(Number(size), `${name}\n`))
+      .join('');
+    assert.equal(exitCode, 0, stderr.slice(-300));
+    assert.ok(stdout === expected, 'stdout');
+    assert.ok(stderr.replaceAll(/muster: .*\n/g, '') === expected, 'stderr');
+    const ended = join(node.home, 'attempts/ended');
+    assert.ok(
+      readdirSync(ended).some((name) => readdirSync(join(ended, name)).length === 2),
+      'some attempts have only their two logs',
+    );
+  });
+
+  test('the directories of an item are as new, whatever the previous item did to its own', async () => {
+    const directory = await bed.sharedDirectory('nested');
+    for (const name of numbers(80)) writeFileSync(join(directory, name), name);
+    const script = `find in -type d -printf '%m %n '; find in -mmin +60 -type d; ls -A in/deep
+      chmod 777 in/deep; mkdir in/deep/more; touch -d 2001-01-01 in in/deep in/deep/more; : {/}`;
+    const paths = numbers(80).map((name) => join(directory, name));
+    const stdout = await map(paths, '--keep-order', '--input', '{}:in/deep/{/}', script);
+    assert.deepEqual(
+      stdout.trim().split('\n'),
+      numbers(80).map((name) => `755 3 755 2 ${name}`),
+    );
+  });
+
   test('an item costs at most half a commit and 100 system calls of root', async () => {
     const count = 1000;
     // One process at a time: tracing root slows every item, so that fewer of them would share a commit.
@@ -117,8 +151,11 @@ describe('short tasks of two accounts on two nodes', { skip: testDiskSkipReason(
   });
   after(() => closeSync(fifo));
 
-  /** Runs an array for each account, with a failure in the middle. Checks that each item has one result. */
-  async function runThrough(fail: (ids: readonly string[]) => Promise<unknown>) {
+  /**
+   * Runs an array for each account, with a failure in the middle. Checks that each item has one result.
+   * @param blankLines These follow the result of every fifth item, so that only its node has the result.
+   */
+  async function runThrough(fail: (ids: readonly string[]) => Promise<unknown>, blankLines = 9000) {
     const runs: string[] = [];
     const readRuns = () => {
       const buffer = Buffer.alloc(1 << 16);
@@ -127,7 +164,8 @@ describe('short tasks of two accounts on two nodes', { skip: testDiskSkipReason(
       runs.push(...buffer.toString('utf8', 0, readSync(fifo, buffer)).split('\n').filter(Boolean));
       return runs;
     };
-    const script = 'echo $0.$MUSTER_INDEX $MUSTER_NODE >/share/runs; echo $0.$MUSTER_INDEX';
+    const script = `echo $0.$MUSTER_INDEX $MUSTER_NODE >/share/runs; echo $0.$MUSTER_INDEX
+      case $MUSTER_INDEX in *[05]) printf '\\n%.0s' $(seq ${blankLines});; esac`;
     const flags = ['--detach', '--array', `1-${count}`, '--mount', `${share}:/share`];
     const ids = await Promise.all(
       [...keys].map(async ([name, key]) => {
@@ -246,8 +284,11 @@ describe('short tasks of two accounts on two nodes', { skip: testDiskSkipReason(
 
   test('a full disk loses no result', async () => {
     const filler = join(worker.home, '..', 'filler');
-    const { done, repeated } = await runThrough(() =>
-      worker.machine.execute('sh', ['-c', 'fallocate -l 2G "$0"; cat /dev/zero >>"$0"', filler]),
+    const fill = 'fallocate -l 2G "$0"; cat /dev/zero >>"$0"';
+    // A node evicts long logs when its disk is full.
+    const { done, repeated } = await runThrough(
+      () => worker.machine.execute('sh', ['-c', fill, filler]),
+      1,
     );
     await worker.machine.expect('rm', filler);
     // Otherwise the power cut below can bring the file back.

@@ -7,6 +7,7 @@
  * that has a directory is not an item. Like attempt directories, the file is never flushed.
  *
  * A file of an ended item that does not fit in its line is *held*: it has a hard link in `items.files`.
+ * A log that does not fit is written to the directory in which the node retains the attempt's logs.
  */
 
 import * as fs from 'node:fs';
@@ -18,6 +19,7 @@ import { readBootId } from '../../../lib/system/process-table.ts';
 import type { SmallFile } from '../../model/small-files.ts';
 import type { DriverExit } from '../../ports.ts';
 import { type LaunchRecord, launchRecordFile } from '../launch/launch-record.ts';
+import type { OutputStream } from '../output/oldest-output.ts';
 import { writeSmallTree } from './small-trees.ts';
 
 export const assignmentFile = 'assignment.json';
@@ -26,15 +28,18 @@ const growthBytesMax = 4 << 20;
 /** Further attempts get a directory at once. */
 const itemsMax = 4 * taskLimits.attemptsPerNodeMax;
 const assignmentLengthMax = 64 << 10;
+const outputStreams = ['stdout', 'stderr'] as const;
 /** The times of files lag the clock by up to one tick of the kernel. */
 const fileTimeLagMs = 20;
 
 export interface ItemEnd {
   readonly exit: DriverExit;
   readonly record: LaunchRecord;
-  /** Base64. */
+  /** Base64. Empty for a stream in `longLogs`. */
   readonly stdout: string;
   readonly stderr: string;
+  /** The streams that are files in the directory of the retired attempt. */
+  readonly longLogs?: readonly OutputStream[];
   /** The content of its working directory. */
   readonly files: readonly SmallFile[];
   /** The paths in `files` that are unchanged inputs. */
@@ -81,7 +86,7 @@ export class ItemLedger {
       });
       for (const [directory, item] of items) this.#items.set(directory, item);
       for (const [directory, item] of items)
-        if (!recoverItem(directory, item, bootId)) this.remove(directory);
+        if (!recoverItem(directory, item, bootId)) this.remove(directory, { keepsLogs: true });
       tries(() => this.#sweepHeld());
       this.#bootId = bootId;
     }));
@@ -105,9 +110,27 @@ export class ItemLedger {
     return files.flatMap((file, index) => (isHeld(file) ? this.heldPath(directory, index) : []));
   }
 
-  /** Removes the links of an end that has not been recorded. */
+  /** Stores the output of an item, and returns the fields for its end. */
+  holdLogs(
+    directory: string,
+    output: Readonly<Record<OutputStream, Buffer>>,
+  ): Pick<ItemEnd, OutputStream | 'longLogs'> {
+    const isLong = (stream: OutputStream) => output[stream].length > taskLimits.outputTailBytesMax;
+    const inline = (stream: OutputStream) =>
+      isLong(stream) ? '' : output[stream].toString('base64');
+    const logs = { stdout: inline('stdout'), stderr: inline('stderr') };
+    const longLogs = outputStreams.filter(isLong);
+    if (longLogs.length === 0) return logs;
+    fs.mkdirSync(logDirectoryOf(directory), 0o700);
+    for (const stream of longLogs)
+      fs.writeFileSync(join(logDirectoryOf(directory), stream), output[stream], { mode: 0o600 });
+    return { ...logs, longLogs };
+  }
+
+  /** Removes the links and the logs of an end that has not been recorded. */
   releaseHeld(directory: string): void {
     if (this.#items.get(directory)?.end) return;
+    removeLogs(directory);
     for (let index = 0; index < taskLimits.smallFilesMax; index++)
       tries(() => fs.rmSync(this.heldPath(directory, index), { force: true }));
   }
@@ -175,8 +198,11 @@ export class ItemLedger {
     this.remove(directory);
   }
 
-  remove(directory: string): void {
-    const held = this.#heldPaths(directory, this.#items.get(directory)?.end);
+  /** @param options With `keepsLogs`, `longLogs` stay where they are. */
+  remove(directory: string, { keepsLogs = false } = {}): void {
+    const { end } = this.#items.get(directory) ?? {};
+    const held = this.#heldPaths(directory, end);
+    if (end?.longLogs && !keepsLogs) removeLogs(directory);
     if (!this.#items.delete(directory)) return;
     // Without this line, the next daemon repeats a report, which the controller ignores.
     tries(() => {
@@ -212,6 +238,17 @@ export class ItemLedger {
   }
 }
 
+/** The directory to which an attempt's directory moves when it is retired. */
+function logDirectoryOf(directory: string): string {
+  return join(directory, '../../ended', basename(directory));
+}
+
+/** Removes the files of `holdLogs`, and never those of an attempt that had a directory. */
+function removeLogs(directory: string): void {
+  const logs = logDirectoryOf(directory);
+  if (!fs.existsSync(join(logs, assignmentFile))) tries(() => fs.rmSync(logs, { recursive: true }));
+}
+
 const isHeld = ({ sizeBytes }: SmallFile) => sizeBytes !== undefined;
 
 export function writeAt(fd: number, bytes: Buffer, position: number): void {
@@ -242,11 +279,16 @@ function readItems(path: string) {
 /** Gives a running item its directory, for the usual adoption. Returns whether it remains an item. */
 function recoverItem(directory: string, item: Item, bootId: string): boolean {
   const { spare, end } = item;
-  if (fs.existsSync(directory)) return false;
   // After a power cut, any item may have started, and a spare directory can mix the files of several.
   const isSameBoot = item.bootId === bootId;
+  const hasDirectory = fs.existsSync(directory);
+  if (hasDirectory || (isSameBoot && spare && !end)) removeLogs(directory);
+  if (hasDirectory) return false;
+  // The controller may have the result, which needs these logs. Otherwise it finds the attempt lost.
+  if (!isSameBoot && fs.existsSync(logDirectoryOf(directory))) return false;
   // The content of a held file may not have reached the disk, so such an item counts as lost.
-  if (end ? isSameBoot || !end.files.some(isHeld) : isSameBoot && !spare) return true;
+  const isWhole = end !== undefined && !end.files.some(isHeld) && !end.longLogs;
+  if (end ? isSameBoot || isWhole : isSameBoot && !spare) return true;
   const { end: _lost, ...unfinished } = item;
   tries(() =>
     isSameBoot && spare && isSpareOf(spare, item)
@@ -285,11 +327,16 @@ function writeDirectory(directory: string, item: Item, heldPath: (index: number)
     const createdAt = new Date(end.record.launchedAt - fileTimeLagMs);
     fs.utimesSync(join(draft, assignmentFile), createdAt, createdAt);
     using work = Directory.open(join(draft, 'work'));
-    writeSmallTree(work, end.files, (file, target) =>
-      fs.linkSync(heldPath(end.files.indexOf(file)), target),
-    );
-    write('stdout', Buffer.from(end.stdout, 'base64'));
-    write('stderr', Buffer.from(end.stderr, 'base64'));
+    writeSmallTree(work, end.files, {
+      link: (file, target) => fs.linkSync(heldPath(end.files.indexOf(file)), target),
+    });
+    for (const stream of outputStreams) {
+      const log = join(logDirectoryOf(directory), stream);
+      // A lack of space can evict a log at any time.
+      if (end.longLogs?.includes(stream) && fs.existsSync(log))
+        fs.linkSync(log, join(draft, stream));
+      else write(stream, Buffer.from(end[stream], 'base64'));
+    }
     write(launchRecordFile, JSON.stringify(end.record));
   } else writeNotes(draft, item);
   fs.renameSync(draft, directory);

@@ -95,6 +95,38 @@ test('a held file outlasts a restart and moves into a late directory, but not a 
   assert.deepEqual(fs.readdirSync(join(root, 'items.files')), []);
 });
 
+test('a long log lasts as long as the controller may need it', async (t) => {
+  const root = temporaryDirectory(t);
+  const stdout = randomBytes(20_000);
+  const ledger = new ItemLedger(root);
+  t.after(() => ledger.close());
+  for (const name of ['active', 'ended']) fs.mkdirSync(join(root, name));
+  await ledger.recover();
+  const pathOf = (name: string) => join(root, 'active', name);
+  for (const name of ['inspected', 'retired', 'deleted', 'unrecorded', 'unretired']) {
+    ledger.add(pathOf(name), { name });
+    const logs = ledger.holdLogs(pathOf(name), { stdout, stderr: Buffer.from('short') });
+    const end = { ...logs, files: [], record: { launchedAt: 1000 } };
+    if (name === 'unrecorded') ledger.update(pathOf(name), { spare: join(root, 'spare') });
+    else ledger.update(pathOf(name), { end: end as object as ItemEnd }); // The rest is only stored.
+  }
+  ledger.close();
+  await ledger.recover();
+  ledger.giveDirectory(pathOf('inspected'));
+  assert.deepEqual(fs.readFileSync(join(pathOf('inspected'), 'stdout')), stdout);
+  assert.equal(fs.readFileSync(join(pathOf('inspected'), 'stderr'), 'utf8'), 'short');
+  ledger.remove(pathOf('retired'), { keepsLogs: true });
+  ledger.remove(pathOf('deleted'));
+
+  ledger.close();
+  const text = fs.readFileSync(join(root, 'items'), 'utf8');
+  fs.writeFileSync(join(root, 'items'), text.replaceAll('"bootId":"', '$&old'));
+  await ledger.recover();
+  assert.deepEqual(ledger.entries(), [], 'the log may not have reached the disk');
+  assert.deepEqual(fs.readdirSync(join(root, 'ended')).toSorted(), ['retired', 'unretired']);
+  assert.deepEqual(fs.readFileSync(join(root, 'ended/unretired/stdout')), stdout);
+});
+
 test('only a regular file of the announced size is accepted as the source of an input', (t) => {
   const outside = temporaryDirectory(t);
   const path = temporaryDirectory(t);

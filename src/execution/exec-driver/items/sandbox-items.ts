@@ -1,7 +1,6 @@
 /** Starts the items of shared sandboxes, and ends those that have never needed a directory. */
 
 import { dirname, join } from 'node:path';
-import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { SmallFile } from '../../model/small-files.ts';
@@ -27,6 +26,7 @@ import { leaseEnd, type Runner, type SharedSandbox, writeLease } from '../runner
 import { writeScript } from '../runner/runner-homes.ts';
 import { exitReport, finalUsage } from '../settle-attempt.ts';
 import { groupSince, lendDirectories, sandboxDirectoryOf } from '../shared-sandbox.ts';
+import { defaultPipeBytes, largePipeBytes } from './item-pipes.ts';
 import {
   listSmallTree,
   readSmallTree,
@@ -55,8 +55,9 @@ interface Spare {
 export class SandboxItems {
   readonly #deps: ItemsDeps;
   readonly #spares = new WeakMap<Runner, Spare>();
-  /** The runners whose last item had much output. The next one would block on a full pipe. */
+  /** The runners whose last item had more output than a pipe can hold. The next one would block. */
   readonly #verbose = new WeakSet<Runner>();
+  readonly #needsLargePipes = new WeakSet<Runner>();
 
   constructor(deps: ItemsDeps) {
     this.#deps = deps;
@@ -122,7 +123,9 @@ export class SandboxItems {
     directory.record.write(JSON.stringify(record));
     directory.script.write(scriptOf(deps, launch, record));
     spare.inputs = launch.inputs ?? [];
-    spare.versions = writeSmallTree(directory.work, spare.inputs);
+    spare.versions = writeSmallTree(directory.work, spare.inputs, {
+      empty: directory.emptyDirectories,
+    });
     launch.onInputsPlaced?.();
     items.update(launch.directory, {
       spare: directory.path,
@@ -152,6 +155,7 @@ export class SandboxItems {
       await outputs.finish(pipes, path);
       throw error;
     }
+    if (this.#needsLargePipes.has(runner)) this.#spares.get(runner)?.directory.enlargePipes();
   }
 
   /** Ends the standby of the runner's pipes. Resolves with whether its sandbox can still use them. */
@@ -191,7 +195,10 @@ export class SandboxItems {
   /** Call this when an item with a directory has exited. */
   observeOutput({ facts: { directory, runner } }: Attempt): void {
     if (!runner?.sandbox) return;
-    if (largestLogBytes(directory) > taskLimits.outputTailBytesMax) this.#verbose.add(runner);
+    // Writes do not fill every page of a pipe.
+    const neededBytes = 2 * largestLogBytes(directory);
+    if (neededBytes > defaultPipeBytes) this.#needsLargePipes.add(runner);
+    if (neededBytes > largePipeBytes) this.#verbose.add(runner);
     else this.#verbose.delete(runner);
   }
 }
@@ -216,10 +223,9 @@ function readResult(
   const work = listSmallTree(spare.work, 'work');
   const temporary = listSmallTree(spare.temporary, 'tmp');
   if (!work || !temporary) return undefined;
-  const [stdout, stderr] = spare.takeOutput(
-    Math.min(taskLimits.outputTailBytesMax, record.outputBytes),
-  );
-  if (stdout === undefined || stderr === undefined) return undefined;
+  const [stdout, stderr] = spare.readOutput();
+  if (!stdout || !stderr || Math.max(stdout.length, stderr.length) > record.outputBytes)
+    return undefined;
   const files = readSmallTree(
     spare.work,
     work,
@@ -234,8 +240,7 @@ function readResult(
   return {
     end: {
       record,
-      stdout,
-      stderr,
+      ...items.holdLogs(directory, { stdout, stderr }),
       files,
       inputs: unchanged.map(({ path }) => path),
       exit: exitReport({
@@ -251,8 +256,8 @@ function readResult(
     },
     clear() {
       spare.clearOutput([stdout, stderr]);
-      removeSmallTree(spare.work, work);
-      removeSmallTree(spare.temporary, temporary);
+      removeSmallTree(spare.work, work, spare.emptyDirectories);
+      removeSmallTree(spare.temporary, temporary, spare.emptyDirectories);
     },
   };
 }

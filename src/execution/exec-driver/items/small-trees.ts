@@ -117,24 +117,71 @@ function changed(path: string): MusterError {
   return new MusterError('CONFLICT', `${path} changed while it was being read`);
 }
 
-export function removeSmallTree(root: Directory, entries: readonly Entry[]): void {
+/**
+ * Keeps the directories that an item has left for the next one. Deleting a directory frees a block, for
+ * which a file system that discards blocks waits for the disk.
+ */
+export class EmptyDirectories {
+  readonly #place: Directory;
+  #count = 0;
+
+  /** @param place A directory that no task can reach, on the same file system. */
+  constructor(place: Directory) {
+    this.#place = place;
+  }
+
+  /** Like rmdir(2). */
+  remove(parent: Directory, name: string): void {
+    using directory = parent.openDirectory(name);
+    const isKept =
+      this.#count < taskLimits.smallFilesMax &&
+      !hasUserXattrs(Buffer.from(entryPath(directory.fd, '.'))) &&
+      directory.listBytes().length === 0;
+    if (!isKept) return fs.rmdirSync(entryPath(parent.fd, name));
+    fs.renameSync(entryPath(parent.fd, name), this.#pathOf(this.#count));
+    this.#count += 1;
+  }
+
+  /** Like mkdir(2), but the caller must set the owner and the mode. */
+  create(parent: Directory, name: string): void {
+    if (this.#count === 0) return fs.mkdirSync(entryPath(parent.fd, name), 0o700);
+    this.#count -= 1;
+    fs.renameSync(this.#pathOf(this.#count), entryPath(parent.fd, name));
+    const { mtime: now } = fs.fstatSync(parent.fd);
+    fs.lutimesSync(entryPath(parent.fd, name), now, now);
+  }
+
+  #pathOf(index: number): Name {
+    return entryPath(this.#place.fd, `empty.${index}`);
+  }
+}
+
+export function removeSmallTree(
+  root: Directory,
+  entries: readonly Entry[],
+  empty: EmptyDirectories,
+): void {
   for (const { path, stats } of entries.toReversed()) {
     using parent = path.includes('/') ? root.openDirectory(dirname(path)) : undefined;
-    const entry = entryPath((parent ?? root).fd, basename(path));
-    if (stats.isDirectory()) fs.rmdirSync(entry);
-    else fs.unlinkSync(entry);
+    if (stats.isDirectory()) empty.remove(parent ?? root, basename(path));
+    else fs.unlinkSync(entryPath((parent ?? root).fd, basename(path)));
   }
+}
+
+interface WriteOptions {
+  /** Creates a file that has `sizeBytes`, instead of a copy of its `source`. */
+  readonly link?: (file: SmallInput, target: Name) => void;
+  readonly empty?: EmptyDirectories;
 }
 
 /**
  * Creates the files and their parents, with the owner of `root`. Throws if a file exists. Returns the
  * versions of the files that have `sizeBytes`, by path.
- * @param link Creates such a file, instead of a copy of its `source`.
  */
 export function writeSmallTree(
   root: Directory,
   files: readonly SmallInput[],
-  link?: (file: SmallInput, target: Name) => void,
+  { link, empty }: WriteOptions = {},
 ): ReadonlyMap<string, string> {
   const versions = new Map<string, string>();
   if (files.length === 0) return versions;
@@ -149,7 +196,8 @@ export function writeSmallTree(
     if (!root.stat(path)) {
       makeDirectory(dirname(path));
       using parent = root.openDirectory(dirname(path));
-      fs.mkdirSync(entryPath(parent.fd, basename(path)), 0o700);
+      if (empty) empty.create(parent, basename(path));
+      else fs.mkdirSync(entryPath(parent.fd, basename(path)), 0o700);
     }
     using directory = root.openDirectory(path);
     using opened = descriptor(fs.openSync(entryPath(directory.fd, '.'), O_RDONLY));

@@ -7,17 +7,17 @@
  * only after the item's processes have exited, because splice(2) lets a process keep a pipe locked.
  */
 
-import { closeSync, constants, fstatSync, ftruncateSync, readSync } from 'node:fs';
+import { closeSync, constants, fstatSync, readSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
-import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
-import { descriptor } from '../../../lib/linux/mount-api.ts';
+import { type Descriptor, descriptor } from '../../../lib/linux/mount-api.ts';
 import { launchRecordFile } from '../launch/launch-record.ts';
 import { reserveSpace } from '../output/oldest-output.ts';
-import { drainPipe } from '../output/output-fifos.ts';
 import { pipePathsOf } from '../output/output-protocol.ts';
 import { entryBytesMax } from '../runner/journal.ts';
 import { assignmentFile, writeAt } from './item-ledger.ts';
+import { enlargePipe, peekPipe, takeFromPipe } from './item-pipes.ts';
+import { EmptyDirectories } from './small-trees.ts';
 
 /** A file that is overwritten in place. Shorter content is padded, which saves a truncation. */
 class ReusedFile {
@@ -41,19 +41,20 @@ export class SpareDirectory implements Disposable {
   readonly path: string;
   readonly work: Directory;
   readonly temporary: Directory;
+  readonly emptyDirectories: EmptyDirectories;
   readonly assignment: ReusedFile;
   readonly record: ReusedFile;
   readonly script: ReusedFile;
   readonly #journal: number;
   readonly #pipes: Directory;
-  readonly #streams: readonly { readonly pipe: string; readonly log: number }[];
+  readonly #pipeNames: readonly string[];
   readonly #opened: DisposableStack;
 
   /** @param pipes The path of the runner's pipes, whose standby capture has created the logs in `path`. */
   constructor(path: string, pipes: string) {
     using opened = new DisposableStack();
     using spare = Directory.open(path);
-    using sandbox = Directory.open(dirname(path));
+    const sandbox = opened.use(Directory.open(dirname(path)));
     using home = Directory.open(dirname(dirname(path)));
     const open = (parent: Directory, name: string) =>
       opened.adopt(
@@ -63,16 +64,13 @@ export class SpareDirectory implements Disposable {
     this.path = path;
     this.work = opened.use(sandbox.openDirectory('work'));
     this.temporary = opened.use(sandbox.openDirectory('tmp'));
+    this.emptyDirectories = new EmptyDirectories(sandbox);
     this.assignment = new ReusedFile(open(spare, assignmentFile));
     this.record = new ReusedFile(open(spare, launchRecordFile));
     this.script = new ReusedFile(open(home, 'item'));
     this.#journal = open(home, 'journal');
     this.#pipes = opened.use(Directory.open(dirname(pipes)));
-    const [out, err] = pipePathsOf(basename(pipes));
-    this.#streams = [
-      { pipe: out, log: open(spare, 'stdout') },
-      { pipe: err, log: open(spare, 'stderr') },
-    ];
+    this.#pipeNames = pipePathsOf(basename(pipes));
     this.#opened = opened.move();
   }
 
@@ -91,26 +89,34 @@ export class SpareDirectory implements Disposable {
     return readAt(this.#journal, entryBytesMax, offsetBytes).toString('latin1');
   }
 
-  /**
-   * Moves stdout and stderr into the logs, and returns them in Base64. A stream is undefined if it is longer
-   * than `bytesMax`, or if the item has changed its pipe.
-   */
-  takeOutput(bytesMax: number): readonly (string | undefined)[] {
-    return this.#streams.map(({ pipe, log }) => {
-      using reader = descriptor(this.#pipes.openDescriptor(pipe, 'FIFO', constants.O_RDONLY));
-      if ((fstatSync(reader.fd).mode & 0o7777) !== 0o600) return undefined;
-      const bytes = drainPipe(reader.fd, log, bytesMax);
-      if (bytes === undefined) return undefined;
-      return bytes === 0 ? '' : readAt(log, bytes, 0).toString('base64');
+  /** Lets the items write more before they need a directory. */
+  enlargePipes(): void {
+    for (const name of this.#pipeNames) {
+      using pipe = this.#openPipe(name);
+      enlargePipe(pipe.fd);
+    }
+  }
+
+  /** Returns stdout and stderr. A stream is undefined if the item has changed its pipe. */
+  readOutput(): readonly (Buffer | undefined)[] {
+    return this.#pipeNames.map((name) => {
+      using pipe = this.#openPipe(name);
+      return (fstatSync(pipe.fd).mode & 0o7777) === 0o600 ? peekPipe(pipe.fd) : undefined;
     });
   }
 
-  /** @param output The result of `takeOutput`. */
-  clearOutput(output: readonly string[]): void {
-    for (const { log } of this.#streams.filter((_, at) => output[at] !== '')) {
-      ftruncateSync(log, 0);
-      reserveSpace(log, driverLimits.logReserveBytes);
+  /** @param output The result of `readOutput`. */
+  clearOutput(output: readonly Buffer[]): void {
+    for (const [at, name] of this.#pipeNames.entries()) {
+      const bytes = output[at];
+      if (!bytes?.length) continue;
+      using pipe = this.#openPipe(name);
+      takeFromPipe(pipe.fd, bytes);
     }
+  }
+
+  #openPipe(name: string): Descriptor {
+    return descriptor(this.#pipes.openDescriptor(name, 'FIFO', constants.O_RDONLY));
   }
 }
 

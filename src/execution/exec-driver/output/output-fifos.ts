@@ -7,14 +7,9 @@ import { Directory } from '../../../lib/linux/directory.ts';
 import { openCLibrary } from '../../../lib/system/libc.ts';
 import { pipePathsOf } from './output-protocol.ts';
 
-const POLLIN = 1;
-const SPLICE_F_NONBLOCK = 2;
-
 const openLibrary = () =>
   openCLibrary({
     mkfifo: { args: ['ptr', 'int'], returns: 'int' },
-    poll: { args: ['ptr', 'u64', 'int'], returns: 'int' },
-    splice: { args: ['int', 'ptr', 'int', 'ptr', 'u64', 'int'], returns: 'int' },
   });
 let library: ReturnType<typeof openLibrary> | undefined;
 
@@ -62,24 +57,6 @@ export async function removePipes(pipes: string): Promise<void> {
 export function openPipe(path: string, flags: number): number {
   using directory = Directory.open(dirname(path));
   return directory.openDescriptor(basename(path), 'FIFO', flags);
-}
-
-/**
- * Moves the content of a pipe to the start of a file. The data never passes through this process, so it
- * cannot be lost if the process is killed. Returns its size, or undefined if some is left in the pipe.
- */
-export function drainPipe(pipe: number, file: number, bytesMax: number): number | undefined {
-  const calls = (library ??= openLibrary());
-  const isEmpty = () => {
-    // struct pollfd: a descriptor, the requested events and the returned ones.
-    const entry = Buffer.alloc(8);
-    entry.writeInt32LE(pipe, 0);
-    entry.writeInt16LE(POLLIN, 4);
-    return calls.poll(entry, 1, 0) >= 0 && (entry.readInt16LE(6) & POLLIN) === 0;
-  };
-  if (isEmpty()) return 0;
-  const bytes = calls.splice(pipe, null, file, Buffer.alloc(8), bytesMax, SPLICE_F_NONBLOCK);
-  return bytes > 0 && isEmpty() ? bytes : undefined;
 }
 
 export function openReader(pipe: string): number[] {
