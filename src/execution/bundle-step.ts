@@ -73,13 +73,13 @@ export function bundleStep(clock: Clock): LaunchStep {
       return next();
     },
     async launch(next, launch) {
-      const { key, bundle, leaseMs } = launch;
+      const { key, bundle, bundleWaitMs, leaseMs } = launch;
       const name = nameOf(key);
       if (queue.has(name)) throw alreadyExists(name);
       if (bundle === undefined) return await next(launch);
       const sinceMs = clock.now();
       await new Promise<void>((start, reject) => {
-        queue.enter(bundle, name, { start, giveBack: () => reject(givenBack()) });
+        queue.enter(bundle, name, { start, giveBack: () => reject(givenBack()) }, bundleWaitMs);
       });
       unsignalled.add(name);
       try {

@@ -384,6 +384,8 @@ export interface Launch {
    * or waits too long, rejects with the reason `given_back`. An exit may be reported without a start.
    */
   readonly bundle?: string;
+  /** Default: `taskLimits.bundleWaitMsMax`. */
+  readonly bundleWaitMs?: number;
   /** Files to create in the working directory. Requires the level `sandbox`, and no image. */
   readonly inputs?: readonly SmallInput[];
   /** Called when `inputs` have been written. Only `workDirectoriesStep` sets it. */

@@ -104,6 +104,7 @@ const launch = fields({
     hasProgram: Flag,
     series: Text,
     bundle: Text,
+    bundleWaitMs: Amount,
     inputs: Type.Array(
       fields({
         path: Text,

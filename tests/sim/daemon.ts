@@ -38,6 +38,7 @@ interface TrackedAttempt {
   readiness: Readiness | null;
   isAborted: boolean;
   hasEnded: boolean;
+  inputsMs: number;
 }
 
 /**
@@ -195,6 +196,7 @@ export class Daemon {
       readiness: null,
       isAborted: false,
       hasEnded: false,
+      inputsMs: 0,
     };
     this.#activeAttempts.set(keyOf(assignment), activeAttempts);
     return activeAttempts;
@@ -205,6 +207,7 @@ export class Daemon {
     const activeAttempts = this.#track(assignment);
     const { unprepared } = this.machine.environment.faults;
     const prepareMs = this.#filesMs();
+    activeAttempts.inputsMs = Math.round(prepareMs);
     this.host.after(random.integer(0, 3), () => {
       activeAttempts.directory = { assignment, process: null };
       this.machine.directories.set(keyOf(assignment), activeAttempts.directory);
@@ -221,7 +224,13 @@ export class Daemon {
       this.host.after(prepareMs, () => {
         if (assignment.spec.checkpoint) restoreCheckpoint(this, assignment, start);
         else if (assignment.bundle === undefined) start();
-        else this.#bundles.enter(assignment.bundle, keyOf(assignment), { start, giveBack });
+        else
+          this.#bundles.enter(
+            assignment.bundle,
+            keyOf(assignment),
+            { start, giveBack },
+            assignment.bundleWaitMs,
+          );
       });
     });
   }
@@ -293,6 +302,7 @@ export class Daemon {
       exit_code: exit?.exitCode ?? null,
       ...(exit?.signal === undefined ? {} : { signal: exit.signal }),
       execution_ms: exit?.runMs ?? 0,
+      transfers: { inputs: { ms: this.#activeAttempts.get(keyOf(assignment))?.inputsMs ?? 0 } },
       ...(interrupted ? { reason } : {}),
     };
     this.#markEnded({ taskId, attempt });
@@ -444,6 +454,10 @@ export class Daemon {
     if (message.message_type === 'task_cancel') {
       this.machine.environment.oracle.cancelDelivered(this, message.data);
     }
+    if (message.message_type === 'task_recall')
+      this.#bundles.giveBack(
+        keyOf({ taskId: message.data.task_id, attempt: message.data.attempt }),
+      );
     this.#handle({ type: 'message', message });
   }
 }

@@ -98,11 +98,13 @@ export class Workload {
   #submitArray(): void {
     const { random } = this.#world;
     const { preemptible: _never, ...spec } = this.#spec();
+    // Longer tasks are prefetched if their inputs are slow.
+    const runMsMax = random.pick([10, 10, 300]);
     const tasks = Array.from({ length: random.integer(20, 100) }, () => ({
       ...spec,
       command: random.chance(0.03)
         ? this.#spec().command
-        : commandOf({ runMs: random.integer(1, 10), exitCode: 0, onTerm: 'dies' }),
+        : commandOf({ runMs: random.integer(1, runMsMax), exitCode: 0, onTerm: 'dies' }),
     }));
     this.#controller.submitGang(`a${++this.#sequence}`, tasks);
   }

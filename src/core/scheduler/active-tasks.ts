@@ -331,6 +331,11 @@ export class ActiveTasks {
     this.#ready.assignAll(by);
   }
 
+  /** See `ReadyQueue.heads`. */
+  nextQueued(): readonly ActiveTask[] {
+    return this.#ready.heads();
+  }
+
   assigned(at: Moment, task: ActiveTask, nodeId: string): void {
     const { record } = task;
     task.previousAttemptEnd = record.reason ?? (record.outcome && describeExit(record.outcome));

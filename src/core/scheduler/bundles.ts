@@ -2,12 +2,14 @@
  * Assignment ahead. When a short task of a job array gets a slot, the array's next tasks go to the node with
  * it, as a *bundle*. They share one reservation and one commit, and the node runs them one at a time.
  *
- * Invariants: a bundle gets its tasks only after every task that fits somewhere has been placed, and never
- * grows afterwards. Its slot therefore returns to the queue's usual order within a bounded time. The
- * controller never takes a task out of a bundle, because only the node knows whether it has started.
+ * Invariants: a bundle gets its tasks only after every task that fits somewhere has been placed, and grows
+ * afterwards only by the rules in prefetch.ts. Its slot therefore returns to the queue's usual order within a
+ * bounded time. The controller never takes a task out of a bundle, because only the node knows whether it
+ * has started.
  */
 
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
 import type { ActiveTask, ArrayTerms } from './active-task.ts';
@@ -15,6 +17,7 @@ import { tieToNode } from './after-attempt.ts';
 import { ArrayResults, type Ceiling, standings } from './array-results.ts';
 import { firstFailedRule } from './placement/place.ts';
 import { usesNfs } from './placement/remote-mounts.ts';
+import { isRival, isTransferBound, prefetchBytes, prefetchWaitMs } from './prefetch.ts';
 import { waitingRules } from './reservation.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 
@@ -31,8 +34,11 @@ interface Bundle {
   readonly array: ArrayState;
   readonly node: SchedulerNode;
   readonly assignedMs: number;
-  /** The assignment on the wall clock, which is also valid after a restart of the controller. */
-  readonly assignedAt: number;
+  /**
+   * The assignment on the wall clock, which is also valid after a restart of the controller. If the bundle
+   * prefetches, this is the end of its latest task.
+   */
+  assignedAt: number;
   hasSuccess: boolean;
   /** The tasks that have not ended. The first holds the reservation. */
   readonly tasks: Set<ActiveTask>;
@@ -43,6 +49,25 @@ interface Bundle {
   runMs: number;
   /** The earliest wall-clock time at which the next task can have started. */
   freeAt: number;
+  /** Set if it prefetches. `itemMs` is the time between the ends of its two latest tasks. */
+  prefetch?: { readonly waitMs: number; itemMs: number };
+}
+
+/** A bundle that may get another task. */
+interface Turn {
+  readonly first: ActiveTask;
+  readonly bundle: Bundle;
+  /** The longest run time on the node, if the bundle should prefetch. */
+  readonly prefetchRunMs: number | undefined;
+  /** The inputs that its tasks do not share with the first. */
+  inputBytes: number;
+}
+
+export interface BundleSources {
+  tasksOf(arrayId: string): ReadonlySet<ActiveTask>;
+  /** The first queued task of each kind. */
+  nextQueued(): readonly ActiveTask[];
+  slownessOf(task: ActiveTask, node: SchedulerNode): number;
 }
 
 /** What a job array is running now, and how its items have ended. */
@@ -66,27 +91,37 @@ interface ArrayState extends ArrayRun {
   /** The size of the next bundle on each node, by its id. The default is 1. */
   readonly sizes: Map<string, number>;
   latestSize: number;
+  /** The longest run time on each node on which the latest item was bound by its transfers, by its id. */
+  readonly transferBound: Map<string, number>;
 }
 
 export class Bundles {
-  readonly #tasksOf: (arrayId: string) => ReadonlySet<ActiveTask>;
+  readonly #sources: BundleSources;
   readonly #arrays = new Map<string, ArrayState>();
   readonly #byId = new Map<string, Bundle>();
   readonly #bundles = new Map<ActiveTask, Bundle>();
+  /** The prefetching bundles, until their tasks are recalled. */
+  readonly #prefetching = new Set<Bundle>();
 
-  constructor(tasksOf: (arrayId: string) => ReadonlySet<ActiveTask>) {
-    this.#tasksOf = tasksOf;
+  constructor(sources: BundleSources) {
+    this.#sources = sources;
   }
 
   /** Whether `fill` may add to the bundle of a task that has just been placed. */
   mayGrow(task: ActiveTask): boolean {
     const bundle = this.#bundles.get(task);
-    return bundle !== undefined && sizeMaxOf(bundle) > 1;
+    return bundle !== undefined && (sizeMaxOf(bundle) > 1 || prefetchRunMsOf(bundle) !== undefined);
   }
 
   /** How many tasks the array currently needs for one slot. */
   sizeOf(arrayId: string): number {
-    return this.#arrays.get(arrayId)?.latestSize ?? 1;
+    const { latestSize = 1, transferBound } = this.#arrays.get(arrayId) ?? {};
+    return Math.max(latestSize, transferBound?.size ? taskLimits.prefetchTasksMax : 1);
+  }
+
+  /** Undefined unless the task is in a prefetching bundle. */
+  prefetchOf(task: ActiveTask): Readonly<Bundle['prefetch']> {
+    return this.#bundles.get(task)?.prefetch;
   }
 
   /** Returns null unless the task is an item that may run on any node. */
@@ -99,7 +134,9 @@ export class Bundles {
   /** The number of items in the task's array that have no slot, including those without a task. */
   waitingCountOf({ array }: Pick<ActiveTask, 'array'>): number {
     if (array === undefined) return 0;
-    return this.#tasksOf(array.id).size - this.#stateOf(array).placedCount + array.backlog();
+    return (
+      this.#sources.tasksOf(array.id).size - this.#stateOf(array).placedCount + array.backlog()
+    );
   }
 
   /** Whether another slot of the task's array on its node has been busy for at least as long. */
@@ -166,7 +203,7 @@ export class Bundles {
       return known;
     }
     for (const other of this.#arrays.keys())
-      if (this.#tasksOf(other).size === 0) this.#arrays.delete(other);
+      if (this.#sources.tasksOf(other).size === 0) this.#arrays.delete(other);
     const array: ArrayState = {
       id,
       generation,
@@ -177,40 +214,52 @@ export class Bundles {
       ceilings: new Map(),
       sizes: new Map(),
       latestSize: 1,
+      transferBound: new Map(),
     };
     this.#arrays.set(id, array);
     return array;
   }
 
+  /** Ends the prefetching on the nodes for which other work waits. Returns the tasks to recall. */
+  yieldSlots(): readonly (readonly [ActiveTask, SchedulerNode])[] {
+    const queued = this.#prefetching.size > 0 ? this.#sources.nextQueued() : [];
+    return [...this.#prefetching].flatMap((bundle) => {
+      const [first, ...waiting] = bundle.tasks;
+      if (!first || !queued.some((task) => isRival(task, first, bundle.node))) return [];
+      this.#prefetching.delete(bundle);
+      return waiting.map((task) => [task, bundle.node] as const);
+    });
+  }
+
   /**
-   * Deals queued tasks to the bundles of tasks that have just been placed. The caller must assign each
-   * task before it takes the next.
+   * Deals queued tasks to the bundles of tasks that have just been placed, and to those that prefetch. The
+   * caller must assign each task before it takes the next.
    */
   *fill(
+    at: Moment,
     placed: readonly ActiveTask[],
     nodes: () => Iterable<SchedulerNode>,
   ): Generator<readonly [ActiveTask, SchedulerNode]> {
-    const open = placed.flatMap((first) => {
-      const bundle = this.#bundles.get(first);
-      const sizeMax = bundle ? sizeMaxOf(bundle) : 1;
-      return bundle && mayLead(first, bundle.node, nodes())
-        ? { first, bundle, sizeMax, inputBytes: 0 }
-        : [];
-    });
+    const open = this.#turnsOf(at, placed).filter((it) =>
+      mayLead(it.first, it.bundle.node, nodes()),
+    );
     for (const [array, turns] of Map.groupBy(open, ({ bundle }) => bundle.array)) {
-      const tasks = [...this.#tasksOf(array.id)];
-      // Near the end of the array, leave the other slots their part.
-      const evenSize = Math.ceil(tasks.length / array.slotCount);
+      const tasks = [...this.#sources.tasksOf(array.id)];
       const queued = tasks.values().filter((task) => task.isReady && mayWait(task));
       for (const turn of turns) {
-        const { first, bundle, sizeMax } = turn;
+        const { first, bundle, prefetchRunMs } = turn;
+        const { tasksMax, bytesMax } = this.#limitsOf(turn, tasks.length);
         const isFull =
-          bundle.size >= Math.min(sizeMax, evenSize) ||
+          bundle.tasks.size >= tasksMax ||
           bundle.node.allocation.tasks.size >= taskLimits.attemptsPerNodeMax;
         const task = isFull ? undefined : queued.next().value;
         if (task === undefined || !isAlike(first, task)) continue;
         turn.inputBytes += ownInputBytes(first, task);
-        if (turn.inputBytes > taskLimits.bundleInputBytesMax) continue;
+        if (turn.inputBytes > bytesMax) continue;
+        if (prefetchRunMs !== undefined) {
+          bundle.prefetch ??= { waitMs: prefetchWaitMs(prefetchRunMs), itemMs: 0 };
+          this.#prefetching.add(bundle);
+        }
         this.#join(bundle, task);
         yield [task, bundle.node];
         first.record.bundle = bundle.id;
@@ -220,14 +269,51 @@ export class Bundles {
     }
   }
 
+  #turnsOf({ nowMs }: Moment, placed: readonly ActiveTask[]): Turn[] {
+    let queued: readonly ActiveTask[] | undefined;
+    const hasRival = (item: ActiveTask, node: SchedulerNode) =>
+      (queued ??= this.#sources.nextQueued()).some((task) => isRival(task, item, node));
+    const refilled = this.#prefetching
+      .values()
+      .filter(({ tasks }) => tasks.size < taskLimits.prefetchTasksMax)
+      .filter(({ assignedMs }) => nowMs - assignedMs < taskLimits.prefetchRefillMs);
+    const bundles = [...placed.flatMap((task) => this.#bundles.get(task) ?? []), ...refilled];
+    return bundles.flatMap((bundle) => {
+      const [first, ...others] = bundle.tasks;
+      if (first === undefined) return [];
+      const runMs = prefetchRunMsOf(bundle);
+      const prefetchRunMs = runMs === undefined || hasRival(first, bundle.node) ? undefined : runMs;
+      if (bundle.prefetch && prefetchRunMs === undefined) return [];
+      const inputBytes = others.reduce((sum, task) => sum + ownInputBytes(first, task), 0);
+      return { first, bundle, prefetchRunMs, inputBytes };
+    });
+  }
+
+  /** Near the end of the array, these limits leave the other slots their part. */
+  #limitsOf({ first, bundle, prefetchRunMs }: Turn, activeCount: number) {
+    const { array, node } = bundle;
+    if (prefetchRunMs === undefined)
+      return {
+        tasksMax: Math.min(sizeMaxOf(bundle), Math.ceil(activeCount / array.slotCount)),
+        bytesMax: taskLimits.bundleInputBytesMax,
+      };
+    const leftCount = activeCount + (first.array?.backlog() ?? 0);
+    const evenSize = leftCount / array.slotCount / this.#sources.slownessOf(first, node);
+    return {
+      tasksMax: Math.min(taskLimits.prefetchTasksMax, Math.round(evenSize)),
+      bytesMax: prefetchBytes(node, array.slots.get(node)?.size ?? 1),
+    };
+  }
+
   /**
    * Records that a task has run to its end, and derives the size of the next bundle from the last such task.
    * The time includes transfers and commits. Call this before `leave`.
    */
-  finish(at: Moment, task: ActiveTask, runMs: number, isSuccess: boolean): void {
+  finish(at: Moment, task: ActiveTask, outcome: AttemptOutcome, isSuccess: boolean): void {
     const bundle = this.#bundles.get(task);
     if (!bundle) return;
-    const { array, node, size, assignedMs } = bundle;
+    const { array, node, size, assignedMs, prefetch } = bundle;
+    const { execution_ms: runMs } = outcome;
     if (size > 1) {
       // Results arrive together, so their arrival would show the tasks as running at the same time.
       task.record.startedAt ??= Math.min(at.wallMs, bundle.freeAt);
@@ -235,7 +321,18 @@ export class Bundles {
     }
     bundle.runMs += runMs;
     bundle.hasSuccess ||= isSuccess;
-    if (++bundle.finished < size || !mayBundle(task)) return;
+    bundle.finished += 1;
+    if (!mayBundle(task)) return;
+    const isBound = isSuccess && isTransferBound(task, outcome);
+    const longestMs = Math.max(runMs, array.transferBound.get(node.id) ?? 0);
+    if (!isBound) array.transferBound.delete(node.id);
+    if (prefetch) {
+      prefetch.itemMs = Math.max(runMs, at.wallMs - bundle.assignedAt);
+      bundle.assignedAt = at.wallMs;
+      if (isBound) array.transferBound.set(node.id, longestMs);
+      return;
+    }
+    if (bundle.finished < size) return;
     // A flush of writable mounts delays the results but no task. The slower it is, the more sharing it saves.
     const isFlushed = task.demand.mounts.some(({ writable }) => writable);
     const busyMs = Math.min(
@@ -247,6 +344,9 @@ export class Bundles {
     const sizeMax = bundle.hasSuccess ? growthMax * size : size;
     array.latestSize = Math.max(1, Math.min(fitting, sizeMax, taskLimits.bundleTasksMax));
     array.sizes.set(node.id, array.latestSize);
+    if (isBound && fitting < taskLimits.prefetchTasksMax)
+      array.transferBound.set(node.id, longestMs);
+    else array.transferBound.delete(node.id);
   }
 
   /** Takes a task out of its bundle. If others remain, the first of them now holds the reservation. */
@@ -272,6 +372,7 @@ export class Bundles {
       const onNode = array.slots.get(bundle.node);
       if (onNode?.delete(bundle) && onNode.size === 0) array.slots.delete(bundle.node);
       this.#byId.delete(bundle.id);
+      this.#prefetching.delete(bundle);
     } else if (allocation.waiting.delete(next.id)) {
       allocation.waiting.add(task.id);
       next.meteredMs = task.meteredMs;
@@ -280,9 +381,19 @@ export class Bundles {
 }
 
 /** A node that may be broken would fail a whole bundle at once. */
-function sizeMaxOf({ array: { results, sizes }, node, assignedAt }: Bundle): number {
-  const { fresh } = standings[results.standingOf(node.id, undefined, assignedAt)];
-  return fresh === 'as probe' ? 1 : (sizes.get(node.id) ?? 1);
+function isProbe({ array, node, assignedAt }: Bundle): boolean {
+  return standings[array.results.standingOf(node.id, undefined, assignedAt)].fresh === 'as probe';
+}
+
+function sizeMaxOf(bundle: Bundle): number {
+  return isProbe(bundle) ? 1 : (bundle.array.sizes.get(bundle.node.id) ?? 1);
+}
+
+/** See `Turn`. After a shortage, the array's slots on the node must be free to end. */
+function prefetchRunMsOf(bundle: Bundle): number | undefined {
+  const { array, node } = bundle;
+  const runMs = array.transferBound.get(node.id);
+  return runMs === undefined || array.ceilings.has(node.id) || isProbe(bundle) ? undefined : runMs;
 }
 
 /** Whether waiting on a node and late reports would change nothing that the task's owner relies on. */

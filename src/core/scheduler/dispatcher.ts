@@ -66,6 +66,7 @@ import {
 import { PeerContact } from './peer-contact.ts';
 import type { Demand } from './placement/demand.ts';
 import { type ElasticCapacity, noElasticCapacity } from './placement/elastic-capacity.ts';
+import { slownessOf } from './placement/speeds.ts';
 import type { ClusterPolicy } from './placement/task-policy.ts';
 import { isTrustedFor } from './placement/trust.ts';
 import { VolumeLocations } from './placement/volume-locations.ts';
@@ -167,7 +168,11 @@ export class Dispatcher {
   readonly #peers: PeerContact;
   readonly #recalls: Recalls;
   readonly #metering = new Metering();
-  readonly #bundles = new Bundles((id) => this.#tasks.tasksInGroup(id));
+  readonly #bundles = new Bundles({
+    tasksOf: (id) => this.#tasks.tasksInGroup(id),
+    nextQueued: () => this.#tasks.nextQueued().filter((task) => !this.#isAtLimit(task)),
+    slownessOf: (task, node): number => slownessOf(node, this.#experience.slownessFor(task)),
+  });
   /** The pools that can add nodes. They affect only explanations, never placement. */
   elasticCapacity: ElasticCapacity = noElasticCapacity;
 
@@ -433,7 +438,9 @@ export class Dispatcher {
       const waiting = this.#reservation.taskFor(node);
       return waiting === null || waiting.array?.id === task.array?.id ? task : [];
     });
-    for (const [task, node] of this.#bundles.fill(placed, () => this.#nodes.values()))
+    for (const [task, node] of this.#bundles.yieldSlots())
+      this.#send(node, recallDraft(task.ref, 'not started: other work was waiting for the node'));
+    for (const [task, node] of this.#bundles.fill(at, placed, () => this.#nodes.values()))
       this.#assign(at, task, node);
     for (const [task, node] of this.#unsent) this.#send(node, this.#assignment(task, node));
     this.#unsent.clear();
@@ -629,10 +636,8 @@ export class Dispatcher {
     else this.#send(node, this.#assignment(task, node));
   }
 
-  #assignment(
-    { record, account, interruption, rendezvous, demand, array }: ActiveTask,
-    node: SchedulerNode,
-  ): OutgoingMessage {
+  #assignment(task: ActiveTask, node: SchedulerNode): OutgoingMessage {
+    const { record, account, interruption, rendezvous, demand, array } = task;
     const { gpus, volumes } = node;
     const { leaseMs } = node.contact;
     const existingVolumes = volumes.created(mountedVolumesOf(record.spec));
@@ -651,6 +656,7 @@ export class Dispatcher {
       shareRights: owner.shareRights?.(),
       interruption,
       rendezvous,
+      bundleWaitMs: this.#bundles.prefetchOf(task)?.waitMs,
       ownInputs: array && (record.spec.inputs?.length ?? 0) - (array.spec.inputs?.length ?? 0),
     });
   }
@@ -1008,7 +1014,7 @@ export class Dispatcher {
     const ran = this.#nodes.get(task.record.nodeId);
     if (ran) this.#metering.charge(at.nowMs, ran, task, outcome?.usage?.cpu_ms);
     if (outcome && (state === 'completed' || state === 'failed'))
-      this.#bundles.finish(at, task, outcome.execution_ms, state === 'completed');
+      this.#bundles.finish(at, task, outcome, state === 'completed');
     // The start of a short command may not have been reported.
     if (outcome && state === 'completed') this.#recalls.started(at, task, outcome.execution_ms);
     this.#experience.attemptEnded(at.wallMs, task, { end: state, reason, outcome });

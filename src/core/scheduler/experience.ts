@@ -73,9 +73,11 @@ export class Experience {
     const results = this.#bundles.runOf(task)?.results;
     if (end === 'completed' && outcome) {
       const slowness = slownessOf({ id: nodeId }, this.slownessFor(task));
-      results?.succeeded(nodeId, times.assignedAt, (wallMs - times.assignedAt) / slowness);
+      const itemMs = this.#bundles.prefetchOf(task)?.itemMs;
+      const slotMs = itemMs ?? wallMs - times.assignedAt;
+      results?.succeeded(nodeId, times.assignedAt, slotMs / slowness);
       const isOutlasted = this.#bundles.isOutlasted(task);
-      return this.#learn(task, { ...record, outcome, endedAt: wallMs }, isOutlasted);
+      return this.#learn(task, { ...record, outcome, endedAt: wallMs }, isOutlasted, itemMs);
     }
     const fault = faultOf(end, outcome);
     // A node that has stopped responding gets no task anyway, and may return with this very attempt.
@@ -96,6 +98,7 @@ export class Experience {
     { account, template, demand }: Pick<Contender, 'account' | 'template' | 'demand'>,
     { nodeId, outcome, assignedAt, endedAt, group, bundle }: TaskRecord,
     isOutlasted: boolean,
+    prefetchedItemMs?: number,
   ): void {
     if (nodeId === null || outcome === null || assignedAt === null || endedAt === null) return;
     if (outcome.reused_from || !endsWithItsWork(template)) return;
@@ -107,8 +110,8 @@ export class Experience {
       assignedAt,
       endedAt,
       executionMs,
-      // A task in a bundle has also waited for the others, and has only small inputs.
-      totalMs: bundle === undefined ? elapsedMs : executionMs,
+      // A task in a bundle has also waited for the others. Unless it was prefetched, its files are small.
+      totalMs: bundle === undefined ? elapsedMs : (prefetchedItemMs ?? executionMs),
       hasSharedPreparation: needsPreparation(template),
       isOutlasted,
     };

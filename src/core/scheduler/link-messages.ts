@@ -93,6 +93,8 @@ export const taskMessages = defineMessages({
         service_id: Type.Optional(text(64)),
         /** Attempts with the same value share one reservation, and must run one at a time. */
         bundle: Type.Optional(text(96)),
+        /** How long the attempt may wait in its bundle. Default: `taskLimits.bundleWaitMsMax`. */
+        bundle_wait_ms: Type.Optional(SafeCount),
         /** How many earlier attempts of the task were given back without having started. */
         given_back: Type.Optional(SafeCount),
         /** Why the last attempt that ran lost its node or a share. */

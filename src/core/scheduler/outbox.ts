@@ -201,6 +201,7 @@ export function assignDraft(
     shareRights,
     interruption,
     rendezvous,
+    bundleWaitMs,
     ownInputs = 0,
   }: {
     readonly leaseMs: number;
@@ -215,6 +216,7 @@ export function assignDraft(
     readonly shareRights?: string | undefined;
     readonly interruption?: string | undefined;
     readonly rendezvous?: Rendezvous | undefined;
+    readonly bundleWaitMs?: number | undefined;
     readonly ownInputs?: number | undefined;
   },
 ): OutgoingMessage {
@@ -246,6 +248,7 @@ export function assignDraft(
         ...(ownInputs > 0 && { own_inputs: ownInputs }),
         ...(record.group?.kind === 'service' && { service_id: record.group.id }),
         ...(record.bundle !== undefined && { bundle: record.bundle }),
+        ...(bundleWaitMs && { bundle_wait_ms: bundleWaitMs }),
         ...(record.givenBack && { given_back: record.givenBack }),
         account,
         ...(shareRights && { share_rights: shareRights }),

@@ -106,6 +106,11 @@ export class ReadyQueue<Task extends ReadyTask> {
     this.#accounts.get(task.account)?.markRemoved(task);
   }
 
+  /** The oldest task of each bucket. Call this after `assignAll`, which discards those that have left. */
+  heads(): readonly Task[] {
+    return [...this.#accounts.values().flatMap((buckets) => buckets.heads())];
+  }
+
   /** Assigns, in order, every task for which there is a node. */
   assignAll<Node extends object>(by: Decisions<Task, Node>): void {
     const heads = new Heap<AccountHead<Task>>(isBefore);
@@ -165,6 +170,10 @@ class AccountBuckets<Task extends ReadyTask> {
     }
     bucket.tasks.push(task);
     if (bucket.tasks.peek() === task) this.#put(bucket, task);
+  }
+
+  *heads(): Generator<Task> {
+    for (const { entry } of this.#buckets.values()) if (entry?.task.isReady) yield entry.task;
   }
 
   get isEmpty(): boolean {

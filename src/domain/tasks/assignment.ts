@@ -40,6 +40,8 @@ export interface Assignment {
   readonly serviceId?: string;
   /** Attempts with the same value share one reservation, and run one at a time. */
   readonly bundle?: string;
+  /** How long the attempt may wait in its bundle. Default: `taskLimits.bundleWaitMsMax`. */
+  readonly bundleWaitMs?: number;
   /** See `TaskRecord.givenBack`. */
   readonly givenBack?: number;
   /** Why the last attempt that ran lost its node or a share. */

@@ -197,6 +197,10 @@ export const taskLimits = {
   bundleTasksMax: 64,
   /** How long a task waits on a node for earlier tasks of its bundle. It is then queued again. */
   bundleWaitMsMax: 1200,
+  /** Tasks that a slot holds while their transfers overlap with the running one. */
+  prefetchTasksMax: 4,
+  /** How long such a slot gets further tasks. It then ends, and is placed again. */
+  prefetchRefillMs: 60_000,
   /** Files and directories of a task that travel with its bundle. More are transferred one by one. */
   smallFilesMax: 16,
   /** The part of those files that is sent in messages. The others are passed as descriptors. */

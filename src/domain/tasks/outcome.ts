@@ -208,7 +208,7 @@ export const AttemptOutcome = Type.Object({
   packages: Type.Optional(InstalledPackages),
   batch: Type.Optional(BatchSummary),
   receipt: Type.Optional(StoredReceipt),
-  /** Reported only for an attempt that is part of a sampled trace. */
+  /** Reported only for an item of a job array, and for an attempt that is part of a sampled trace. */
   transfers: Type.Optional(Transfers),
 });
 export type AttemptOutcome = Static<typeof AttemptOutcome> & {

@@ -28,3 +28,20 @@ test('attempts start one at a time, and only waiting ones are given back', () =>
   assert.deepEqual(events, ['start a', 'back b', 'start c', 'back d']);
   assert.equal(timers.size, 0);
 });
+
+test('each attempt has its own limit for the wait', () => {
+  const timers = new Map<number, () => void>();
+  const queue = new BundleQueue({
+    after(delayMs, run) {
+      timers.set(delayMs, run);
+      return () => void timers.delete(delayMs);
+    },
+  });
+  const givenBack: string[] = [];
+  for (const [name, waitMs] of Object.entries({ a: 1000, b: 2000, c: 9000 }))
+    queue.enter('bundle', name, { start() {}, giveBack: () => void givenBack.push(name) }, waitMs);
+  queue.leave('a');
+  assert.deepEqual([...timers.keys()], [9000]);
+  timers.get(9000)?.();
+  assert.deepEqual(givenBack, ['c']);
+});

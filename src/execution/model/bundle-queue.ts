@@ -3,8 +3,8 @@
  * them, because only that process can give an attempt back with the certainty that it has not started.
  *
  * An attempt waits, holds the slot, or has left. Invariants: each attempt is either started or given back,
- * never both; none starts while another of its bundle holds the slot; none waits for longer than
- * `taskLimits.bundleWaitMsMax`.
+ * never both; none starts while another of its bundle holds the slot; none waits for longer than its
+ * limit.
  */
 
 import { taskLimits } from '../../domain/tasks/limits.ts';
@@ -19,8 +19,7 @@ interface Slot {
   readonly bundle: string;
   /** Several only after an adoption, which also finds the attempts that have exited. */
   readonly holders: Set<string>;
-  readonly waiting: Map<string, Waiter>;
-  cancelTimer?: (() => void) | undefined;
+  readonly waiting: Map<string, Waiter & { readonly cancelTimer: () => void }>;
 }
 
 interface Timers {
@@ -45,9 +44,16 @@ export class BundleQueue {
     return (this.#byAttempt.get(attempt)?.waiting.size ?? 0) > 0;
   }
 
-  enter(bundle: string, attempt: string, waiter: Waiter): void {
+  /** @param waitMs If the attempt waits for this long, all that wait in its bundle are given back. */
+  enter(
+    bundle: string,
+    attempt: string,
+    waiter: Waiter,
+    waitMs: number = taskLimits.bundleWaitMsMax,
+  ): void {
     const slot = this.#join(bundle, attempt);
-    slot.waiting.set(attempt, waiter);
+    const cancelTimer = this.#timers.after(waitMs, () => this.giveBackAll(bundle));
+    slot.waiting.set(attempt, { ...waiter, cancelTimer });
     this.#advance(slot);
   }
 
@@ -71,6 +77,7 @@ export class BundleQueue {
     if (!slot || !waiter) return;
     slot.waiting.delete(attempt);
     this.#byAttempt.delete(attempt);
+    waiter.cancelTimer();
     waiter.giveBack();
     this.#advance(slot);
   }
@@ -104,14 +111,7 @@ export class BundleQueue {
     if (next) {
       waiting.delete(next[0]);
       holders.add(next[0]);
-    }
-    if (waiting.size > 0) {
-      slot.cancelTimer ??= this.#timers.after(taskLimits.bundleWaitMsMax, () =>
-        this.giveBackAll(bundle),
-      );
-    } else {
-      slot.cancelTimer?.();
-      slot.cancelTimer = undefined;
+      next[1].cancelTimer();
     }
     if (holders.size === 0) this.#byBundle.delete(bundle);
     next?.[1].start();

@@ -418,6 +418,7 @@ export class Executor {
       ...(task.own_inputs && { ownInputs: task.own_inputs }),
       ...(task.service_id !== undefined && { serviceId: task.service_id }),
       ...(task.bundle !== undefined && { bundle: task.bundle }),
+      ...(task.bundle_wait_ms && { bundleWaitMs: task.bundle_wait_ms }),
       ...(task.interruption && { interruption: task.interruption }),
       ...(task.given_back && { givenBack: task.given_back }),
       ...(task.role === undefined ? {} : { role: task.role }),

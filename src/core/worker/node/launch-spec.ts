@@ -42,7 +42,7 @@ interface LaunchRequest {
 /** Rejects if a shared directory is not available, or if the attempt's lease has expired. */
 export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Promise<Launch> {
   const { assignment, isolationLevel } = request;
-  const { account = '', series, bundle, shareRights, spec, hostPaths } = assignment;
+  const { account = '', series, bundle, bundleWaitMs, shareRights, spec, hostPaths } = assignment;
   const {
     image,
     secrets,
@@ -83,6 +83,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     ...(shareRights && { shareRights }),
     ...(series !== undefined && { series }),
     ...(bundle !== undefined && { bundle }),
+    ...(bundleWaitMs && { bundleWaitMs }),
     ...(inputs && { inputs }),
     ...(secrets && { secrets }),
     ...(trees && { trees }),

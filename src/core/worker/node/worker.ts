@@ -406,6 +406,7 @@ export class Worker {
       const found = this.#find({ taskId, attempt });
       this.#detachSetup(found, { status: 'returned', reason });
       if (found?.isRecallable) this.#handle({ type: 'recalled', taskId, attempt, reason });
+      else if (found?.assignment.bundle) this.#perform({ type: 'give_back', taskId, attempt });
     }
     this.#handle({ type: 'message', message });
   }
@@ -1012,8 +1013,10 @@ export class Worker {
       abort: AbortSignal.any([this.#stopping.signal, attempt.uploadAbort.signal]),
     };
     const report = await this.#hooks.exited(exited, await readReport(this.#deps, exited));
-    const traced = assignment.trace?.isSampled && { transfers: timer.transfers };
-    const outcome = { ...report.outcome, ...traced };
+    const { transfers } = timer;
+    const isItem = (assignment.series ?? assignment.ownInputs) !== undefined;
+    const isTimed = (isItem && Object.keys(transfers).length > 0) || assignment.trace?.isSampled;
+    const outcome = { ...report.outcome, ...(isTimed && { transfers }) };
     await this.#ended(attempt, directory, { ...report, outcome }, exit);
   }
 
