@@ -17,7 +17,7 @@ import { egress } from '../../network/model.ts';
 import { projectResolver } from '../../network/projects/model/topology.ts';
 import itemRunnerScript from '../../runtimes/bubblewrap/item-runner.sh' with { type: 'text' };
 import { PackagedEtc } from '../../runtimes/bubblewrap/packaged-etc.ts';
-import { createEtc, updateEtc } from '../../runtimes/bubblewrap/sandbox-etc.ts';
+import { createEtc, etcUpdater } from '../../runtimes/bubblewrap/sandbox-etc.ts';
 import { isSeccompArchitecture, seccompFilter } from '../../runtimes/bubblewrap/seccomp.ts';
 import {
   findPackageDirectories,
@@ -306,7 +306,7 @@ async function prepareSandbox(
   };
 }
 
-/** Comparing /etc with its copy takes tens of milliseconds, so launches within this time share the result. */
+/** Checking /etc for changes takes several milliseconds, so launches within this time share the result. */
 const viewAgeMsMax = 2000;
 
 /** @param system Its `etcDirectory` is as runners see it. */
@@ -317,6 +317,7 @@ function viewRefresher(
 ): SandboxHost['refreshView'] {
   const { clock, hiddenDirectories, etcEntries: listed } = settings;
   const refresherOf = (suffix: string, packaged?: PackagedEtc) => {
+    const updateEtc = etcUpdater(etcDirectory + suffix, clock);
     const refresh = () => {
       const isRoot = process.getuid?.() === 0;
       const workloadDirectories = recordedEtcMounts(
@@ -325,7 +326,7 @@ function viewRefresher(
       packaged?.refresh();
       const isLent = settings.isLent();
       const rules = { isRoot, isLent, packaged, listed, hiddenDirectories, workloadDirectories };
-      updateEtc(etcDirectory + suffix, rules);
+      updateEtc(rules);
       const view = {
         system: { ...system, etcDirectory: system.etcDirectory + suffix },
         packageDirectories: findPackageDirectories(),

@@ -36,6 +36,11 @@ export class PackagedEtc {
     this.#statusFile = statusFile;
   }
 
+  /** Identifies the version of dpkg's database that `refresh` has read. */
+  get stamp(): number | undefined {
+    return this.#statusStamp;
+  }
+
   /** Reads dpkg's database again if it has changed. Without one, no file counts as packaged. */
   refresh(): void {
     const stamp = stampOf(this.#statusFile);

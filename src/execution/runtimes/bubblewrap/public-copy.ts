@@ -21,6 +21,16 @@ export interface CopyRules {
 const fileBytesMax = 4 << 20;
 const depthMax = 10;
 const entriesMax = 5000;
+/** The coarsest resolution of file times. Within it, a second change can leave a ctime as it is. */
+const timeResolutionMs = 2000;
+
+/** The state of one update. */
+interface Walk {
+  readonly rules: CopyRules;
+  /** The metadata that each path had before it was read. A link cannot change unless its directory does. */
+  readonly seen: Map<string, Pick<fs.Stats, 'ino' | 'ctimeMs'>>;
+  isComplete: boolean;
+}
 
 const { O_RDONLY, O_NOFOLLOW, O_NONBLOCK, O_NOCTTY } = fs.constants;
 const statOf = (path: string) => fs.lstatSync(path, { throwIfNoEntry: false });
@@ -29,12 +39,36 @@ const remove = (path: string) => fs.rmSync(path, { recursive: true, force: true 
 /**
  * Updates the existing directory `target`. Files are replaced atomically, and only if they have changed. An
  * entry that cannot be copied, as on a full disk, is tried again by the next call.
+ *
+ * @param nowMs Unix time.
+ * @returns A function that tests whether the copy is still current under the same rules. It makes one system
+ *   call for each file and directory, which is a tenth of those of an update.
  */
-export function updatePublicCopy(source: string, target: string, rules: CopyRules): void {
-  copyDirectory(source, target, '', rules);
+export function updatePublicCopy(
+  source: string,
+  target: string,
+  rules: CopyRules,
+  nowMs: number,
+): () => boolean {
+  const walk: Walk = { rules, seen: new Map([['', fs.statSync(source)]]), isComplete: true };
+  copyDirectory(source, target, '', walk);
+  const seen = [...walk.seen];
+  const isSettled = seen.every(([, { ctimeMs }]) => Math.abs(nowMs - ctimeMs) > timeResolutionMs);
+  if (!walk.isComplete || !isSettled) return () => false;
+  return () => {
+    try {
+      return seen.every(([path, { ino, ctimeMs }]) => {
+        const found = fs.lstatSync(`${source}/${path}`);
+        return found.ino === ino && found.ctimeMs === ctimeMs;
+      });
+    } catch {
+      return false;
+    }
+  };
 }
 
-function copyDirectory(source: string, target: string, prefix: string, rules: CopyRules): void {
+function copyDirectory(source: string, target: string, prefix: string, walk: Walk): void {
+  const { rules, seen } = walk;
   const names = fs.readdirSync(source);
   const isOmitted =
     prefix !== '' && (prefix.split('/').length > depthMax || rules.isPrivate(names));
@@ -42,11 +76,17 @@ function copyDirectory(source: string, target: string, prefix: string, rules: Co
   for (const name of isOmitted ? [] : names.slice(0, entriesMax)) {
     const path = prefix + name;
     const copy = rules.renamed.get(path) ?? name;
-    if (!rules.includes(path) || rules.reserved.includes(prefix + copy)) continue;
+    if (rules.reserved.includes(prefix + copy)) continue;
     try {
-      if (copyEntry(`${source}/${name}`, `${target}/${copy}`, path, rules)) stale.delete(copy);
+      const found = fs.lstatSync(`${source}/${name}`);
+      // An omitted entry is recorded too, because a rule may depend on its content.
+      if (!found.isSymbolicLink()) seen.set(path, { ino: found.ino, ctimeMs: found.ctimeMs });
+      if (!rules.includes(path)) continue;
+      if (copyEntry(`${source}/${name}`, found, `${target}/${copy}`, path, walk))
+        stale.delete(copy);
     } catch {
       // The entry is removed below, because the old copy may no longer be public.
+      walk.isComplete = false;
     }
   }
   for (const name of stale)
@@ -59,8 +99,13 @@ function isPublic(stats: fs.Stats): boolean {
 }
 
 /** Returns false if the entry is not public. */
-function copyEntry(source: string, target: string, path: string, rules: CopyRules): boolean {
-  const found = fs.lstatSync(source);
+function copyEntry(
+  source: string,
+  found: fs.Stats,
+  target: string,
+  path: string,
+  walk: Walk,
+): boolean {
   const old = statOf(target);
   if (found.isSymbolicLink()) {
     const link = fs.readlinkSync(source);
@@ -82,7 +127,7 @@ function copyEntry(source: string, target: string, path: string, rules: CopyRule
       remove(target);
       fs.mkdirSync(target, 0o755);
     }
-    copyDirectory(`/proc/self/fd/${fd}`, target, `${path}/`, rules);
+    copyDirectory(`/proc/self/fd/${fd}`, target, `${path}/`, walk);
     return true;
   }
   const content = Buffer.alloc(opened.size);

@@ -3,16 +3,17 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { basename, join } from 'node:path';
 import { clusterCaPath } from '../../../domain/tasks/mount-points.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
 import { renderHosts } from '../../model/hosts-file.ts';
 import type { PackagedEtc } from './packaged-etc.ts';
-import { updatePublicCopy } from './public-copy.ts';
+import { type CopyRules, updatePublicCopy } from './public-copy.ts';
 import { sandboxUid, sandboxUser } from './system-view.ts';
 
 export interface EtcSettings {
   readonly isRoot: boolean;
   readonly isLent: boolean;
   /** Set for the copy that the work of non-admins sees. It has none of the machine's own settings. */
-  readonly packaged?: Pick<PackagedEtc, 'includes'> | undefined;
+  readonly packaged?: Pick<PackagedEtc, 'includes' | 'stamp'> | undefined;
   /** The setting `worker.etc_entries`. */
   readonly listed?: readonly string[] | undefined;
   /** Absolute paths to omit. */
@@ -77,9 +78,23 @@ export function createEtc(directory: string): void {
   }
 }
 
-/** Copies the host's changes to a directory from `createEtc`. */
-export function updateEtc(
-  directory: string,
+/**
+ * Returns a function that copies the host's changes to a directory from `createEtc`. It compares the two only
+ * if the host's files or the settings have changed, because that costs more than the rest of a short task.
+ */
+export function etcUpdater(directory: string, clock: Pick<Clock, 'wallNow'>, source = '/etc') {
+  let last: { readonly rules: string; isCurrent(): boolean } | undefined;
+  return (settings: EtcSettings): void => {
+    const rules = JSON.stringify({ ...settings, packaged: settings.packaged?.stamp });
+    if (last?.rules === rules && last.isCurrent()) return;
+    // An update that throws leaves the copy in an unknown state.
+    last = undefined;
+    const copyRules = copyRulesOf(settings, source);
+    last = { rules, isCurrent: updatePublicCopy(source, directory, copyRules, clock.wallNow()) };
+  };
+}
+
+function copyRulesOf(
   {
     isRoot,
     isLent,
@@ -88,8 +103,8 @@ export function updateEtc(
     hiddenDirectories,
     workloadDirectories = [],
   }: EtcSettings,
-  source = '/etc',
-): void {
+  source: string,
+): CopyRules {
   const entries = listed.map((entry) => `${entry.replace(/^\/etc\//, '').replace(/\/$/, '')}/`);
   // The directories around a listed entry are needed too.
   const isListed = (path: string) =>
@@ -101,7 +116,7 @@ export function updateEtc(
     (!isLent &&
       (siteEntries.test(path) || isListed(path) || isOwnShown(path)) &&
       !workloadDirectories.includes(`${source}/${path}`));
-  updatePublicCopy(source, directory, {
+  return {
     includes: (path) =>
       isShown(path) &&
       !omittedEntries.test(path) &&
@@ -109,5 +124,5 @@ export function updateEtc(
     isPrivate: (names) => names.some((name) => composeFile.test(name)),
     reserved: Object.keys(generatedFiles()),
     renamed: new Map([['profile', 'profile.node']]),
-  });
+  };
 }

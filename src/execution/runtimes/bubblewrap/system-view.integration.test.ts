@@ -9,11 +9,11 @@ import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
 import { recordEtcMounts, recordedEtcMounts } from '../../mounts/etc-mounts.ts';
 import { PackagedEtc } from './packaged-etc.ts';
-import { createEtc, type EtcSettings, updateEtc } from './sandbox-etc.ts';
+import { createEtc, type EtcSettings, etcUpdater } from './sandbox-etc.ts';
 import { findPackageDirectories, findSystemView, visibleInOpt } from './system-view.ts';
 
 /** A stand-in for the host's /etc, filled by a script, and the sandbox's copy in `../copy`. */
-function hostWith(t: TestContext, setup: string) {
+function hostWith(t: TestContext, setup: string, wallNow = Date.now) {
   const directory = mkdtempSync(join(tmpdir(), 'muster-view-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const source = join(directory, 'etc');
@@ -25,8 +25,9 @@ function hostWith(t: TestContext, setup: string) {
   sh(setup);
   createEtc(copy);
   const generated = list();
+  const updateEtc = etcUpdater(copy, { wallNow }, source);
   const update = (settings: Partial<EtcSettings> = {}) =>
-    updateEtc(copy, { isRoot: true, isLent: false, hiddenDirectories: [], ...settings }, source);
+    updateEtc({ isRoot: true, isLent: false, hiddenDirectories: [], ...settings });
   const shown = (settings?: Partial<EtcSettings>) => {
     update(settings);
     return list()
@@ -99,6 +100,61 @@ test('the copy follows changes of content, type and permissions, and keeps uncha
   assert.equal(shown(), 'a c e/x same');
   assert.equal(sh('cat ../copy/c; ls ../outside'), 'new');
   assert.equal(sh('ls -i ../copy/same'), inode);
+});
+
+/** A clock by which every file is old. The scripts wait for a tick of the kernel's clock instead. */
+const muchLater = () => Date.now() + 60_000;
+
+test('the copy is not compared again while nothing changes on the host', (t) => {
+  const { sh, shown } = hostWith(t, 'mkdir a; touch a/x', muchLater);
+  assert.equal(shown(), 'a/x');
+  sh('touch ../copy/a/unnoticed');
+  assert.equal(shown(), 'a/unnoticed a/x');
+});
+
+test('the copy is compared again while a change is too recent to rule out a second one', (t) => {
+  let nowMs = 0;
+  const { source, sh, shown } = hostWith(t, 'touch x', () => nowMs);
+  nowMs = lstatSync(source).ctimeMs + 1000;
+  assert.equal(shown(), 'x');
+  sh('touch ../copy/noticed');
+  assert.equal(shown(), 'x');
+});
+
+test('each kind of change reaches a copy that has been current for long', (t) => {
+  const { sh, shown } = hostWith(t, 'mkdir -p a/b; touch a/b/x; ln -s old a/b/link', muchLater);
+  const after = (change: string, settings?: Partial<EtcSettings>) => {
+    shown();
+    sh(`sleep 0.02; ${change}`);
+    return shown(settings);
+  };
+  after('ln a/b/x ../hard');
+  after('echo new >../hard');
+  assert.equal(sh('cat ../copy/a/b/x'), 'new');
+  after('ln -sfn new a/b/link');
+  assert.equal(sh('readlink ../copy/a/b/link'), 'new');
+  assert.equal(after('chmod 600 a/b/x'), 'a/b/link');
+  assert.equal(after('chmod 644 a/b/x'), 'a/b/link a/b/x');
+  assert.equal(after('touch top'), 'a/b/link a/b/x top');
+  assert.equal(after('touch a/b/compose.yaml'), 'top');
+  assert.equal(after('rm a/b/compose.yaml a/b/link'), 'a/b/x top');
+  assert.equal(after('chmod 700 a'), 'top');
+  assert.equal(after(':', { isLent: true }), '');
+});
+
+test('a file becomes visible to non-admins when it matches its package again', (t) => {
+  const record = `md5sum conf | awk '{ print " /etc/" $2, $1 }' >../status`;
+  const { source, sh, shown } = hostWith(t, `echo a >conf; ${record}; echo b >conf`, muchLater);
+  const packaged = new PackagedEtc(source, join(source, '../status'));
+  const after = (change: string) => {
+    sh(`sleep 0.02; ${change}`);
+    packaged.refresh();
+    return shown({ packaged });
+  };
+  assert.equal(after(':'), '');
+  assert.equal(after('echo a >conf'), 'conf');
+  assert.equal(after('echo b >conf'), '');
+  assert.equal(after(record), 'conf');
 });
 
 test('swapping a directory for a link during the copy reveals nothing behind the link', async (t) => {
