@@ -94,21 +94,55 @@ export function seccompFilter(
     loadWord(systemCallOffset),
   ];
   if (architecture === 'x64') head.push(skipUnlessAtLeast(x32Bit, 1), returnValue(killProcess));
-  const cloneRules: Instruction[] = [
-    skipUnlessEqual(clone3Number, 1),
-    returnValue(failWith(ENOSYS)),
-    skipUnlessEqual(cloneNumber[architecture], 4),
+  const rules = [
+    ...(options.forbidSetuid ? setuidRules(architecture, options.allowSetgid) : []),
+    ...(options.allowNamespaces ? attributeRules(architecture) : cloneRules(architecture)),
+    ...denied.map((number) => failing(number, EPERM)),
+  ];
+  return encode([...head, ...search(rules.toSorted((a, b) => a.number - b.number))]);
+}
+
+/** The instructions that decide on one system call. Every path through them returns. */
+interface Rule {
+  readonly number: number;
+  readonly checks: readonly Instruction[];
+}
+
+function failing(number: number, errno: number): Rule {
+  return { number, checks: [returnValue(failWith(errno))] };
+}
+
+/** Up to this many rules are compared one by one, which keeps the program short. */
+const linearRulesMax = 4;
+
+/**
+ * Returns a binary search for the loaded number in sorted rules, which allows a call that has no rule. A
+ * list would slow down the start of each sandbox, because the kernel runs a new filter for every number.
+ */
+function search(rules: readonly Rule[]): Instruction[] {
+  const half = rules.length >> 1;
+  const middle = rules[half];
+  if (middle === undefined || rules.length <= linearRulesMax)
+    return [
+      ...rules.flatMap(({ number, checks }) => [skipUnlessEqual(number, checks.length), ...checks]),
+      returnValue(allow),
+    ];
+  const upper = search(rules.slice(half));
+  return [
+    skipUnlessAtLeast(middle.number, upper.length),
+    ...upper,
+    ...search(rules.slice(0, half)),
+  ];
+}
+
+function cloneRules(architecture: SeccompArchitecture): Rule[] {
+  const checks = [
     loadWord(firstArgumentOffset),
     skipUnlessAnyBit(CLONE_NEWUSER, 1),
     returnValue(failWith(EPERM)),
     returnValue(allow),
   ];
-  // On a match, each rule jumps over the remaining rules and the `allow` that follows them.
-  const denyRules = denied.map((number, index) => skipIfEqual(number, denied.length - index));
-  const tail = [returnValue(allow), returnValue(failWith(EPERM))];
-  const setuid = options.forbidSetuid ? setuidRules(architecture, options.allowSetgid) : [];
-  const namespaces = options.allowNamespaces ? attributeRules(architecture) : cloneRules;
-  return encode([...head, ...setuid, ...namespaces, ...denyRules, ...tail]);
+  return [failing(clone3Number, ENOSYS), { number: cloneNumber[architecture], checks }];
 }
 
 /**
@@ -169,12 +203,9 @@ const namespaceSyscalls = [
  * Fails setxattr, lsetxattr, fsetxattr and setxattrat as a file system without extended attributes does. Root
  * in a user namespace could otherwise give file capabilities to a program in a share.
  */
-function attributeRules(architecture: SeccompArchitecture): Instruction[] {
+function attributeRules(architecture: SeccompArchitecture): Rule[] {
   const numbers = { x64: [188, 189, 190, 463], arm64: [5, 6, 7, 463] }[architecture];
-  return numbers.flatMap((number) => [
-    skipUnlessEqual(number, 1),
-    returnValue(failWith(EOPNOTSUPP)),
-  ]);
+  return numbers.map((number) => failing(number, EOPNOTSUPP));
 }
 
 export const setuidBits = { user: 0o4000, group: 0o2000 } as const;
@@ -199,7 +230,7 @@ export const modeSyscalls: Readonly<
 const openat2Number = 437;
 
 /** Rules that fail a call with EPERM if it sets the setuid or setgid bit. */
-function setuidRules(architecture: SeccompArchitecture, allowSetgid = false): Instruction[] {
+function setuidRules(architecture: SeccompArchitecture, allowSetgid = false): Rule[] {
   const loadArgument = (index: number) => loadWord(firstArgumentOffset + 8 * index);
   const rules = Object.values(modeSyscalls).flatMap(({ [architecture]: number, mode, flags }) => {
     if (number === null) return [];
@@ -210,9 +241,9 @@ function setuidRules(architecture: SeccompArchitecture, allowSetgid = false): In
       returnValue(failWith(EPERM)),
       returnValue(allow),
     ];
-    return [skipUnlessEqual(number, checks.length), ...checks];
+    return [{ number, checks }];
   });
-  return [skipUnlessEqual(openat2Number, 1), returnValue(failWith(ENOSYS)), ...rules];
+  return [failing(openat2Number, ENOSYS), ...rules];
 }
 
 /**
@@ -228,6 +259,7 @@ function encode(program: readonly Instruction[]): Uint8Array {
   const bytes = new Uint8Array(program.length * 8);
   const view = new DataView(bytes.buffer);
   for (const [index, [code, ifTrue, ifFalse, operand]] of program.entries()) {
+    if (Math.max(ifTrue, ifFalse) > 0xff) throw new RangeError('a seccomp jump is too long');
     view.setUint16(index * 8, code, true);
     view.setUint8(index * 8 + 2, ifTrue);
     view.setUint8(index * 8 + 3, ifFalse);
