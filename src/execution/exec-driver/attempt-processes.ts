@@ -9,6 +9,7 @@ import {
   environmentValues,
   type ProcessStat,
   processUid,
+  readProcessStat,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
 import type { AttemptKey } from '../ports.ts';
@@ -47,6 +48,27 @@ class ProcessScan {
  * otherwise read the processes of all n attempts n times.
  */
 export const scanProcesses = sharedRead(async () => new ProcessScan(await readProcessTable()));
+
+/**
+ * Remembers one process of each attempt for as long as both run. A scan reads every process of the machine,
+ * which is too slow for each forwarded connection or health check.
+ */
+export class KnownProcesses {
+  readonly #known = new WeakMap<Attempt, ProcessStat>();
+
+  /** Returns the pid of the remembered process, or else of the one that `search` finds. */
+  async pidOf(
+    attempt: Attempt,
+    search: () => Promise<ProcessStat | undefined>,
+  ): Promise<number | undefined> {
+    const known = attempt.hasEnded ? undefined : this.#known.get(attempt);
+    const current = known && readProcessStat(known.pid);
+    if (current && !current.isZombie && current.startTicks === known.startTicks) return known.pid;
+    const found = await search();
+    if (found) this.#known.set(attempt, found);
+    return found?.pid;
+  }
+}
 
 /**
  * Returns the pids of the processes in an attempt's sandbox, without bwrap's own two. The process

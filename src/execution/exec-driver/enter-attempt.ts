@@ -10,6 +10,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
   attemptVariable,
+  type ProcessStat,
   readEnvironment,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
@@ -18,6 +19,7 @@ import type { CommandDescriptor, Entry, EntryMode, TerminalCommand } from '../pt
 import { helperRootOptions } from '../runtimes/bubblewrap/system-view.ts';
 import { confinementCommand, confinementFiles } from '../runtimes/host/confinement.ts';
 import { type Attempt, directoryName, pidOfRunner } from './attempt.ts';
+import { KnownProcesses } from './attempt-processes.ts';
 import { enterFilterFile, namespacesFilterFile } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
 import {
@@ -42,6 +44,8 @@ const setUpRetryMs = 20;
 const emptyPollsMax = 10;
 /** The script that runs when no command is given. */
 const defaultShell = '[ -x /bin/bash ] && exec /bin/bash -i\nexec sh -i';
+
+const commands = new KnownProcesses();
 
 /**
  * Returns how to run a command with an attempt's user, cgroup, limits and environment. For a
@@ -140,7 +144,7 @@ async function runningCommand(host: ExecHost, attempt: Attempt, clock: Clock): P
   for (let tries = 0; tries < setUpTries && !attempt.hasEnded; tries++) {
     const runnerPid = pidOfRunner(attempt, host.bootId);
     if (runnerPid === undefined) break;
-    const found = await commandProcess(attempt, runnerPid);
+    const found = await commands.pidOf(attempt, () => commandProcess(attempt, runnerPid));
     if (found !== undefined) {
       if ((await readEnvironment(found)) !== '' || emptyPolls === emptyPollsMax) return found;
       emptyPolls += 1;
@@ -152,29 +156,32 @@ async function runningCommand(host: ExecHost, attempt: Attempt, clock: Clock): P
   });
 }
 
-async function commandProcess(attempt: Attempt, runnerPid: number): Promise<number | undefined> {
+async function commandProcess(
+  attempt: Attempt,
+  runnerPid: number,
+): Promise<ProcessStat | undefined> {
   const table = await readProcessTable();
-  const childrenOf = (parent: number | undefined) =>
-    table.filter((it) => it.parentPid === parent && !it.isZombie).map(({ pid }) => pid);
+  const childrenOf = (parent: number) =>
+    table.filter((it) => it.parentPid === parent && !it.isZombie);
   // Skip the lease guard, a sibling of the command that is forked from the runner and never
   // calls exec.
   const outermost = await firstThatExecuted(childrenOf(runnerPid), runnerPid);
   if (attempt.facts.record.isConfined && outermost !== undefined) {
-    const commandLine = await readFile(`/proc/${outermost}/cmdline`, 'utf8').catch(() => '');
+    const commandLine = await readFile(`/proc/${outermost.pid}/cmdline`, 'utf8').catch(() => '');
     if (commandLine === '' || commandLine.endsWith(`/${confinementFiles.script}\0`))
       return undefined;
   }
   if (!isSandboxed(attempt.facts.record.isolationLevel) || outermost === undefined)
     return outermost;
-  const [init] = childrenOf(outermost);
-  return init === undefined ? undefined : firstThatExecuted(childrenOf(init).slice(0, 1), init);
+  const [init] = childrenOf(outermost.pid);
+  return init && firstThatExecuted(childrenOf(init.pid).slice(0, 1), init.pid);
 }
 
 async function firstThatExecuted(
-  children: readonly number[],
+  children: readonly ProcessStat[],
   parent: number,
-): Promise<number | undefined> {
-  for (const child of children) if (!(await isUnexecutedFork(child, parent))) return child;
+): Promise<ProcessStat | undefined> {
+  for (const child of children) if (!(await isUnexecutedFork(child.pid, parent))) return child;
   return undefined;
 }
 

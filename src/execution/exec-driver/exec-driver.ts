@@ -44,7 +44,7 @@ import {
   findEnd,
   pidOfRunner,
 } from './attempt.ts';
-import { ownerOf } from './attempt-processes.ts';
+import { KnownProcesses, ownerOf } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
 import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
@@ -179,6 +179,7 @@ export class ExecDriver implements Driver, RuntimeImages {
   readonly #volumes: VolumeDirectories;
   readonly #items: ItemLedger;
   readonly #attempts = new Map<string, Attempt>();
+  readonly #oldestProcesses = new KnownProcesses();
   /** The total limits that were last set, as JSON, which saves system calls for each launch. */
   #totalLimits = '';
   /** Names of attempts that are being launched or adopted. */
@@ -934,8 +935,11 @@ export class ExecDriver implements Driver, RuntimeImages {
 
   async commandPid(key: AttemptKey): Promise<number | undefined> {
     const attempt = this.#attempts.get(attemptName(key));
-    const processes = attempt ? await this.#runtimeOf(attempt).processes(attempt) : [];
-    return processes.toSorted((a, b) => a.startTicks - b.startTicks)[0]?.pid;
+    if (!attempt) return undefined;
+    return await this.#oldestProcesses.pidOf(attempt, async () => {
+      const processes = await this.#runtimeOf(attempt).processes(attempt);
+      return processes.toSorted((a, b) => a.startTicks - b.startTicks)[0];
+    });
   }
 
   async imageCheck(key: AttemptKey): ReturnType<Driver['imageCheck']> {
