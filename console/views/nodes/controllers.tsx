@@ -97,7 +97,7 @@ function Summary({ view }: { readonly view: ControllersView }) {
 }
 
 function Actions({
-  controller: { id, name },
+  controller: { name },
   refresh,
 }: {
   readonly controller: ControllerStateView;
@@ -110,7 +110,7 @@ function Actions({
         title={`Make ${sanitise(name)} the leader?`}
         action="Transfer"
         onClosed={refresh}
-        onConfirm={() => request('POST /controllers/:id/transfer', { id })}
+        onConfirm={() => request('POST /controllers/:id/transfer', { id: name })}
       >
         <p>
           Requests wait for a few seconds, and terminals are disconnected. Running work continues.
@@ -118,7 +118,7 @@ function Actions({
       </ConfirmButton>{' '}
       <RemoveButton
         name={name}
-        remove={() => request('DELETE /controllers/:id', { id }).then(refresh)}
+        remove={() => request('DELETE /controllers/:id', { id: name }).then(refresh)}
       >
         <p>
           The node stays in the cluster as a worker. It deletes its keys and its copy of the state.
@@ -147,17 +147,13 @@ function AddController({
         !isOutbound &&
         !view.controllers.some((each) => each.id === id),
     )
-    .map(({ id, name }) => [id, sanitise(name)] as const);
+    .map(({ name }) => [name, sanitise(name)] as const);
   return (
     <Confirm
       title="Add controller"
       action="Add"
       onClose={onClose}
-      onConfirm={() =>
-        request('POST /controllers', {
-          nodes: options.some(([id]) => id === chosen.value) ? [chosen.value] : [],
-        })
-      }
+      onConfirm={() => request('POST /controllers', { nodes: [chosen.value] })}
     >
       {isPartial || search.value !== '' ? (
         <TextField
@@ -169,8 +165,10 @@ function AddController({
       ) : null}
       <SelectField
         label="Node"
+        name="nodes"
+        prompt="Choose a trusted node that is online"
         value={chosen}
-        options={[['', 'Choose a trusted node that is online'], ...options]}
+        options={options}
       />
       <p>
         The node receives the CA key and all secrets, and root on it acts as an admin.
