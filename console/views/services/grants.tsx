@@ -20,6 +20,8 @@ import { escapeInvisible, ownerName, sanitise } from '../../model/format.ts';
 interface Props {
   readonly kind: GrantKind;
   readonly name: string;
+  /** The sanitised text that the page shows, if `name` is an id. */
+  readonly title?: string;
   /** Otherwise, the dialog only lets the user accept or give up a grant of their own. */
   readonly mayGrant: boolean;
 }
@@ -34,7 +36,13 @@ export function GrantsButton(props: Props) {
   );
 }
 
-function Grants({ kind, name, mayGrant, onClose }: Props & { readonly onClose: () => void }) {
+function Grants({
+  kind,
+  name,
+  title = sanitise(name),
+  mayGrant,
+  onClose,
+}: Props & { readonly onClose: () => void }) {
   const { data, error, refresh } = useEndpoint('GET /grants', { kind, name });
   const caller = useEndpoint('GET /session').data.value?.actor;
   const action = useAction();
@@ -74,11 +82,7 @@ function Grants({ kind, name, mayGrant, onClose }: Props & { readonly onClose: (
     refresh();
   };
   return (
-    <Dialog
-      title={`Grants on ${sanitise(name)}`}
-      {...(!mayGrant && { done: 'Close' })}
-      onClose={onClose}
-    >
+    <Dialog title={`Grants on ${title}`} {...(!mayGrant && { done: 'Close' })} onClose={onClose}>
       <PlainTable
         label="Grants"
         rows={data.value ?? []}

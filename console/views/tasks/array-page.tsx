@@ -84,7 +84,9 @@ function Actions({ array, onChanged }: ArrayProps & { readonly onChanged: () => 
           Edit and run…
         </a>
       )}
-      {mayManage(array) && <GrantsButton kind="task" name={id} mayGrant />}
+      {mayManage(array) && (
+        <GrantsButton kind="task" name={id} title={sanitise(array.name ?? id)} mayGrant />
+      )}
       {mayManage(array) && array.running > 0 && (
         <ConfirmButton
           label="Restart…"

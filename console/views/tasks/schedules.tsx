@@ -159,7 +159,7 @@ function Actions({
       <DialogButton label="Edit…" onClosed={onChanged}>
         {(onClose) => <EditSchedule schedule={schedule} onClose={onClose} />}
       </DialogButton>
-      <GrantsButton kind="schedule" name={schedule.id} mayGrant />
+      <GrantsButton kind="schedule" name={schedule.id} title={titleOf(schedule)} mayGrant />
       <ConfirmButton
         label="Remove…"
         class="dangerous"
