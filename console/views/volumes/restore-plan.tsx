@@ -64,7 +64,7 @@ export function ConfirmPlan({
         </ul>
         <p>{effectsOf(plan)}</p>
         {changeLinesOf(plan).map((line) => (
-          <p key={line}>{sanitise(line)}</p>
+          <p key={line}>{escapeInvisible(line)}</p>
         ))}
         {plan.disks
           .filter((it) => it.needed_bytes > 0)
