@@ -15,12 +15,15 @@ export const itemsOf = (text: string): string[] =>
 
 export const nightly = '0 3 * * *';
 
+/** The frequency of a backup that has no schedule. */
+export const onRequest = 'Only on request';
+
 /** By cron expression. */
 export const frequencies = new Map([
   ['0 * * * *', 'Every hour'],
   [nightly, 'Every day at 03:00'],
   ['0 3 * * 0', 'Every Sunday at 03:00'],
-  ['', 'Only on request'],
+  ['', onRequest],
 ]);
 
 /** The settings that depend on the data, and so apply to a further destination too. */

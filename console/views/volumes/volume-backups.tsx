@@ -19,7 +19,7 @@ import { LoadingOrError } from '../../components/feedback.tsx';
 import { Message } from '../../components/message.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
-import { frequencies } from '../../model/backup-form.ts';
+import { frequencies, onRequest } from '../../model/backup-form.ts';
 import { ago, sanitise, size } from '../../model/format.ts';
 import { BackUpNow, BackupDialog } from './backup-dialog.tsx';
 import { RestoreDialog } from './restore-dialog.tsx';
@@ -101,7 +101,7 @@ export function BackupTable({
             withNote(
               sanitise(it.to),
               [
-                frequencies.get(it.schedule) ?? sanitise(it.schedule ?? ''),
+                it.schedule ? (frequencies.get(it.schedule) ?? sanitise(it.schedule)) : onRequest,
                 ...sharingNotesOf(it),
               ].join('; '),
             ),
