@@ -5,10 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
 import type { Locator, Request } from 'playwright-core';
+import { testCertificates } from '../../src/apps/gateway/testing/gateways.ts';
+import { connect } from '../../src/client/connect.ts';
+import { nodeSocketPath } from '../../src/lib/data-directory.ts';
 import { testSmtpServer } from '../../src/observability/alerts/testing/smtp-server.ts';
 import { testWebhook } from '../../src/observability/alerts/testing/webhook.ts';
 import { until } from '../support/until.ts';
-import { startMuster } from './muster-home.ts';
+import { type MusterHome, startMuster } from './muster-home.ts';
 import { nextFrame } from './page-checks.ts';
 import { openConsole } from './test-browser.ts';
 
@@ -19,6 +22,8 @@ const second = await startMuster('127.0.6.63', '127.0.6.61', { MUSTER_NAME: 'sec
 after(() => second.stop());
 await until('the node is approved', () => muster('nodes', 'approve', 'second', '--yes'));
 await second.started();
+const client = await connect({ socketPath: nodeSocketPath(first.home) });
+after(() => client.close());
 
 const directory = await mkdtemp(join(tmpdir(), 'muster-forms-'));
 after(() => rm(directory, { recursive: true }));
@@ -31,11 +36,27 @@ await muster('deploy', '--file', join(directory, 'compose.yaml'), '--detach');
 await muster('deploy', 'web', '--detach', '--port', 'http', '--', 'sleep', '1000');
 await muster('users', 'invite', 'ben');
 await muster('volumes', 'create', 'data', '--on', node);
+const detach = async (...words: string[]) =>
+  (await muster('run', '--detach', '--on', node, ...words)).trim();
+const task = await detach('--timeout', '1h', '--cpus', '0.1', '--', 'sleep', '3000');
+const array = await detach('--array', '1-2', '--', 'true');
+const { certificatePem, keyPem } = await (await testCertificates()).certificateFor('home');
+const pemFiles = { Certificate: join(directory, 'cert'), 'Private key': join(directory, 'key') };
+await writeFile(pemFiles.Certificate, certificatePem);
+await writeFile(pemFiles['Private key'], keyPem);
 
 interface FormCase {
   readonly path: string;
-  /** The button that opens the dialog. Without it, the page itself has the form. */
+  /** Creates what the form needs, before each submission. */
+  readonly prepare?: () => Promise<unknown>;
+  /** The button or list that opens the dialog. Without it, the page itself has the form. */
   readonly button?: string;
+  /** The button of an earlier step, which is submitted without a choice. */
+  readonly previous?: string;
+  /** The button of a later step, which each choice must reach. */
+  readonly next?: string;
+  /** If set, the cluster's state must not prevent the work. An operation must also succeed. */
+  readonly mustSucceed?: boolean;
   /** The text of the table row that has the button. */
   readonly row?: string;
   /** By label. Every other required field gets a new name. */
@@ -61,6 +82,49 @@ await muster(
   'RESTIC_PASSWORD',
 );
 
+const restore = { next: 'Restore', mustSucceed: true };
+
+async function deployWiki(): Promise<void> {
+  const file = join(directory, 'wiki.yaml');
+  const services = '{app: {command: sleep 1000, volumes: ["pages:/pages"]}}';
+  await writeFile(file, `{name: wiki, services: ${services}, volumes: {pages: {}}}`);
+  await muster('deploy', '--file', file);
+}
+
+/** Nothing listens at the address of this registry. */
+const deployImage = () =>
+  muster('deploy', 'pinned', '-r', '0', '--queue-if-unsatisfiable', '--image', '127.0.6.9:1/app:1');
+
+async function fireAlert(): Promise<void> {
+  await client.request('POST /alerts/rules/:name', {
+    name: 'tasks_failed',
+    threshold: 0,
+    hold_ms: 0,
+  });
+  await detach('--', 'false');
+}
+
+async function promotionStates(): Promise<readonly string[]> {
+  const operations = await client.request('GET /data-operations', {});
+  return operations.filter(({ kind }) => kind === 'promotion').map(({ state }) => state);
+}
+
+const untilCopied = () =>
+  until('the volume has a copy', async () => {
+    if ((await promotionStates()).includes('running')) return false;
+    const [replication] = await client.request('GET /replications', {});
+    return replication?.state === 'ok';
+  });
+
+const joining: MusterHome[] = [];
+after(() => Promise.all(joining.map((it) => it.stop())));
+
+async function requestJoin(): Promise<void> {
+  const name = `joining-${joining.length}`;
+  const bind = `127.0.6.${65 + joining.length}`;
+  joining.push(await startMuster(bind, '127.0.6.61', { MUSTER_NAME: name }));
+}
+
 /** A later form can use what an earlier one has created. */
 const forms: readonly FormCase[] = [
   { path: '/settings/users', button: 'Add user', values: { Password: password } },
@@ -72,10 +136,25 @@ const forms: readonly FormCase[] = [
     row: 'new-',
     values: { 'Account on the controller': 'daemon' },
   },
+  {
+    path: '/settings/users',
+    button: 'Set password…',
+    row: 'new-',
+    values: { 'New password': password },
+    mustSucceed: true,
+  },
+  { path: '/settings/users', button: 'Role of new-', mustSucceed: true },
   { path: '/settings/users', button: 'Remove…', row: 'new-' },
   { path: '/settings/keys', button: 'Create API key' },
   { path: '/settings/keys', button: 'Rate limit…', row: 'new-' },
   { path: '/settings/join', button: 'Create join code' },
+  {
+    path: '/alerts',
+    prepare: fireAlert,
+    button: 'Acknowledge…',
+    values: { 'Note (optional)': 'known' },
+    mustSucceed: true,
+  },
   { path: '/alerts', button: 'Create silence…' },
   { path: '/alerts', button: 'Add channel…', values: { Command: '/bin/true' } },
   { path: '/alerts', button: 'Edit…' },
@@ -89,19 +168,52 @@ const forms: readonly FormCase[] = [
   { path: '/shares', button: 'Share directory…', values: { Directory: directory } },
   { path: '/shares', button: 'Grants…' },
   { path: '/tasks/new', valuesWith: { 'Launch with MPI': { 'Number of nodes': '2' } } },
+  {
+    path: `/tasks/${task}`,
+    button: 'Extend timeout…',
+    values: { 'New timeout': '2h' },
+    mustSucceed: true,
+  },
+  { path: `/tasks/${task}`, button: 'Grants…', mustSucceed: true },
+  { path: `/arrays/${array}`, button: 'Grants…', mustSucceed: true },
+  { path: '/services', button: 'Upload certificate…', values: pemFiles, mustSucceed: true },
+  { path: '/services', prepare: deployImage, button: 'Schedule…', mustSucceed: true },
   { path: '/services/_new', values: { Replicas: '0' } },
+  { path: '/services/web?tab=gateway' },
   { path: '/services/web?tab=change' },
   { path: '/services/web', button: 'Grants…' },
   { path: '/projects/shop?tab=edit' },
   { path: '/projects/shop', button: 'Run a command…' },
+  { path: '/projects/wiki', prepare: deployWiki, button: 'Remove…', mustSucceed: true },
   { path: '/volumes', button: 'Create volume…' },
-  { path: '/volumes', button: 'Import volume…', values: { Node: node } },
+  { path: '/volumes', button: 'Import volume…', values: { Node: node, Archive: archive } },
+  { path: '/volumes', button: 'Grants…', row: 'data', mustSucceed: true },
   { path: '/volumes', button: 'Move…', row: 'new-' },
   {
     path: '/volumes',
     button: 'Replicate…',
     values: { 'Volume, project or service': 'data', 'Node for the copy': 'second' },
   },
+  { path: '/volumes', button: 'Change…' },
+  { path: '/volumes', prepare: untilCopied, button: 'Promote…', mustSucceed: true },
+  {
+    path: '/backups',
+    button: 'Restore…',
+    valuesWith: {
+      'Keep the present data that was copied live': { 'Only these paths': 'saved', Node: node },
+      'Drop settings that the backup lacks': { 'Into a new volume': 'restored' },
+    },
+    ...restore,
+  },
+  { path: '/backups', button: 'Undo…', ...restore },
+  {
+    path: '/backups',
+    button: 'Restore from a repository…',
+    previous: 'Find backups',
+    values: { Location: '/', 'On node': node, [localDestination]: existing },
+    ...restore,
+  },
+  { path: '/backups', button: 'Change…', row: 'saved' },
   { path: '/backups', button: 'New backup…', values: repository },
   {
     path: '/backups',
@@ -110,11 +222,18 @@ const forms: readonly FormCase[] = [
   },
   { path: '/pools', button: 'Add pool…' },
   { path: '/nodes/second', button: 'Edit rules…' },
-  { path: '/nodes/second', button: 'Stop lending…' },
+  { path: '/nodes/second', prepare: () => second.muster('lend', 'on'), button: 'Stop lending…' },
   { path: '/nodes/second', button: 'Labels…', values: { Labels: 'rack=2' } },
   { path: '/nodes/second', button: 'Untrust…' },
   { path: '/nodes/second', button: 'Rename…', values: { Name: 'other' } },
   { path: '/policies', button: 'New policy…' },
+  { path: '/nodes', prepare: requestJoin, button: 'Approve', mustSucceed: true },
+  {
+    path: '/controllers',
+    prepare: () => Promise.all(joining.map((it) => it.started())),
+    button: 'Add controller…',
+    mustSucceed: true,
+  },
 ];
 
 /** A field's label, and the value of an option, or null for a checkbox. */
@@ -125,10 +244,12 @@ const unfold = () =>
   page.evaluate(`document.querySelectorAll('form details').forEach((it) => (it.open = true))`);
 
 /** Loads the page, which also discards the draft of the previous submission. */
-async function open({ path, button, row }: FormCase): Promise<Locator> {
-  if (button === 'Stop lending…') await second.muster('lend', 'on');
+async function open(formCase: FormCase): Promise<Locator> {
+  const { path, prepare, button, row, previous, values = {} } = formCase;
+  await prepare?.();
   await page.goto(first.origin + path);
-  if (button !== undefined) {
+  if (button?.startsWith('Role of')) await page.getByLabel(button).first().selectOption('viewer');
+  else if (button !== undefined) {
     const scope = row === undefined ? page : page.locator('tr', { hasText: row });
     const opener = scope.locator('button', { hasText: button }).first();
     await opener.waitFor({ state: 'attached' });
@@ -138,6 +259,11 @@ async function open({ path, button, row }: FormCase): Promise<Locator> {
   const form = page.locator(`${button === undefined ? '#content' : 'dialog'} form[novalidate]`);
   await form.waitFor();
   await form.getByText('Loading…').first().waitFor({ state: 'detached' });
+  if (previous !== undefined) {
+    // The first pass selects the options, and the second fills the fields that they reveal.
+    for (let pass = 0; pass < 2; pass += 1) await fill(form, values);
+    assert.deepEqual(await submit(form, true, previous), []);
+  }
   await unfold();
   return form;
 }
@@ -151,8 +277,9 @@ async function choicesOf(form: Locator): Promise<readonly Choice[]> {
   for (const control of await form.locator(controls).all()) {
     const label = await labelOf(control);
     if ((await control.getAttribute('type')) === 'checkbox') choices.push([label, null]);
+    // `fill` selects the first option of a required list.
     for (const option of await control.locator('option').all())
-      if (!(await matches(option, ':checked, :disabled')))
+      if (!(await matches(option, ':checked, :disabled, :required:invalid > :nth-child(2)')))
         choices.push([label, (await option.getAttribute('value')) ?? (await option.innerText())]);
   }
   return choices;
@@ -203,34 +330,57 @@ async function fill(form: Locator, values: Readonly<Record<string, string>>): Pr
       /^Type (.*) to confirm$/.exec(label)?.[1];
     const isMissing = await matches(input, ':required:invalid');
     if (await matches(input, 'select')) {
-      if (isMissing) await input.selectOption({ index: 1 });
-    } else if (label === 'Archive') await input.setInputFiles(archive);
+      const isListed = value !== undefined && (await matches(input, `:has([value="${value}"])`));
+      if (isListed) await input.selectOption({ value });
+      else if (isMissing) await input.selectOption({ index: 1 });
+    } else if (await matches(input, '[type=file]')) await input.setInputFiles(value ?? []);
     else if (value !== undefined) await input.fill(value);
     else if (isMissing) await input.fill(label === 'Node' ? node : `new-${++nameCount}`);
   }
 }
 
-/** Returns the faults. The cluster's state may prevent the work, but the request must be valid. */
-async function submit(form: Locator): Promise<readonly string[]> {
+/**
+ * Returns the faults. Unless `mustSucceed` is set, the cluster's state may prevent the work, but the request
+ * must be valid.
+ * @param action The expected label of the submit button.
+ */
+async function submit(
+  form: Locator,
+  mustSucceed: boolean,
+  action = '',
+): Promise<readonly string[]> {
+  const button = form.locator('button[type=submit]', { hasText: action });
+  if ((await button.count()) === 0) return [`no ${action} button: ${await form.innerText()}`];
   const sent: Request[] = [];
   const record = (request: Request) => void (request.method() !== 'GET' && sent.push(request));
   page.on('request', record);
-  await form.locator('button[type=submit]').click();
+  await button.click();
   await nextFrame(page);
   await page.getByRole('button', { name: 'Working…' }).waitFor({ state: 'detached' });
   page.off('request', record);
   const shown = await page.locator('form [role=alert]').allInnerTexts();
   if (sent.length === 0) return [`no request was sent: ${shown.join(' ')}`];
   const responses = await Promise.all(sent.map((it) => it.response()));
+  const refused = responses.filter((it) => (mustSucceed ? !it?.ok() : it?.status() === 400));
   return [
-    ...responses.flatMap((it) => (it?.status() === 400 ? `${it.url()}: ${shown.join(' ')}` : [])),
+    ...refused.map((it) => `${it?.url()}: ${shown.join(' ')}`),
     ...shown.filter((text) => /must match|field description/.test(text)),
   ];
 }
 
+/** Waits for the operation that the dialog follows, if any. Returns its text unless it has succeeded. */
+async function operationFaults(): Promise<readonly string[]> {
+  await page.getByText('It continues if you close this dialog.').waitFor({ state: 'detached' });
+  const shown = await page.locator('dialog .operation').allInnerTexts();
+  return shown.filter((text) => !/^\s*The .* succeeded/.test(text));
+}
+
 for (const formCase of forms) {
-  const { path, button = 'the form', values, valuesWith = {} } = formCase;
-  test(`every choice of ${button} at ${path} is accepted`, async (t) => {
+  const { path, button = 'the form', previous, next, values, valuesWith = {} } = formCase;
+  const { mustSucceed = false } = formCase;
+  const step = previous === undefined ? '' : ` after ${previous}`;
+  const place = path.replace(task, 'ID').replace(`/arrays/${array}`, '/arrays/ID');
+  test(`every choice of ${button}${step} at ${place} is accepted`, async (t) => {
     const common = { ...(await commonValues(t)), ...values };
     const faults: string[] = [];
     // Every application gives the same request.
@@ -245,10 +395,27 @@ for (const formCase of forms) {
       combinations.push(...revealed.map((choice) => [...choices, choice]));
       const unused = { [localDestination]: join(directory, `backups-${++nameCount}`) };
       await fill(form, { ...unused, ...common, ...valuesWith[choices.at(-1)?.[0] ?? ''] });
-      faults.push(...(await submit(form)).map((it) => `${choices.join(' ')}: ${it}`));
+      const found = [...(await submit(form, mustSucceed))];
+      if (next !== undefined && found.length === 0)
+        found.push(...(await submit(form, mustSucceed, next)));
+      if (mustSucceed) found.push(...(await operationFaults()));
+      faults.push(...found.map((it) => `${choices.join(' ')}: ${it}`));
     }
     assert.deepEqual(faults, []);
   });
 }
+
+test('both promotions have succeeded', async () => {
+  assert.deepEqual(await promotionStates(), ['succeeded', 'succeeded']);
+});
+
+test('the audit log names the node of each change, and not its id', async () => {
+  const { items } = await client.request('GET /audit', { page_size: 100 });
+  const subjects = (action: string) =>
+    items.filter((it) => it.action === action).map(({ subject }) => subject);
+  assert.ok(subjects('controller.add').includes('joining-0'), subjects('controller.add').join());
+  for (const action of ['node.label', 'node.lend', 'node.rename'])
+    assert.equal(subjects(action)[0], 'second', action);
+});
 
 test('no form has caused a page error', () => assert.deepEqual(pageErrors, []));
