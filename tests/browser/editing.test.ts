@@ -1,13 +1,13 @@
 /** Browser tests for correcting work, for complete lists, and for edits that must not be lost. */
 import assert from 'node:assert/strict';
-import { chmod, mkdtemp, readFile, rm } from 'node:fs/promises';
+import { chmod, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { connect } from '../../src/client/connect.ts';
 import { nodeSocketPath } from '../../src/lib/data-directory.ts';
 import { until } from '../support/until.ts';
-import { startMuster, viewerLink } from './muster-home.ts';
+import { startMuster, userLink, viewerLink } from './muster-home.ts';
 import { nextFrame, overflowFindings, showPath } from './page-checks.ts';
 import { openConsole, openPage } from './test-browser.ts';
 
@@ -18,6 +18,8 @@ const button = (name: string) => page.getByRole('button', { name, exact: true })
 const confirm = (name: string) => dialog.getByRole('button', { name, exact: true }).click();
 const list = async (...words: string[]) =>
   JSON.parse(await muster.muster(...words, '--format', 'json'));
+const rowsOf = (resource: string): Promise<readonly Record<string, unknown>[]> =>
+  list(resource, 'list');
 const detach = async (...words: string[]) =>
   (await muster.muster('run', '--detach', ...words)).trim();
 
@@ -142,6 +144,30 @@ test('the task list sorts, exports all pages, and shows the refusal of a bulk ac
   await heading.click();
 });
 
+test('the Placement tab shortens neither its advice nor the reason of a node', async () => {
+  const selector = `rack:${'long-'.repeat(42)}end`;
+  const id = await detach('--on', selector, '--queue-if-unsatisfiable', '--', 'true');
+  await showPath(page, `/tasks/${id}?tab=why`);
+  await panel.getByText('ineligible').click();
+  const { summary }: { summary: string } = await list('why', id);
+  assert.ok(summary.length > 200, summary);
+  assert.ok((await panel.innerText()).includes(summary.replaceAll('`', '')));
+  for (const place of ['details summary', 'details ul'])
+    assert.match(await panel.locator(place).innerText(), /long-end/, place);
+  await assertFitsPhone();
+});
+
+test('the list deletes a job array', async () => {
+  const id = await detach('--name', 'spent', '--array', '1-2', '--', 'true');
+  await showPath(page, '/tasks?q=spent');
+  await page.getByRole('row', { name: /spent array \w+ completed/ }).waitFor();
+  await page.getByLabel('Select spent').press('Space');
+  await button('Delete…').click();
+  await confirm('Delete');
+  await dialog.waitFor({ state: 'detached' });
+  assert.ok(!(await rowsOf('arrays')).some((it) => it.id === id));
+});
+
 test('labels, regions and empty volumes have controls', async () => {
   const [{ name }] = await list('nodes', 'list');
   await showPath(page, `/nodes/${name}`);
@@ -178,8 +204,11 @@ test('labels, regions and empty volumes have controls', async () => {
   await dialog.waitFor({ state: 'detached' });
   await page.getByRole('row', { name: /^photos / }).waitFor();
   assert.equal((await list('volumes', 'list')).length, 1);
-  await showPath(page, '/usage?by=node');
+  await showPath(page, '/usage');
+  await page.getByLabel('Group by').selectOption('node');
+  await page.reload();
   await page.getByRole('row', { name: /^Total/ }).waitFor();
+  assert.equal(await page.getByLabel('Group by').inputValue(), 'node');
   await assertFitsPhone();
 });
 
@@ -227,8 +256,25 @@ test('each project has its own draft, and its .env keeps a secret', async () => 
   await assertFitsPhone();
 });
 
+test('a missing secret file is named as in the Compose file, with the field that takes it', async () => {
+  await showPath(page, '/projects/_new');
+  await page.getByLabel('Project name').fill('db');
+  await page.getByRole('textbox', { name: /^Compose file/ }).press('Control+a');
+  await page.keyboard.insertText(
+    '{services: {db: {command: db, secrets: [pw]}}, secrets: {pw: {file: pw.txt}}}',
+  );
+  await button('Show plan').click();
+  const problem = page.getByRole('list', { name: 'Problems' });
+  assert.match(
+    await problem.innerText(),
+    /the file \.\/pw\.txt does not exist\. Add it under “Other files”\.$/,
+  );
+});
+
 test('replacing a secret needs a confirmation, and a key can act as its creator', async () => {
   await showPath(page, '/secrets');
+  const row = page.getByRole('row', { name: /^wiki_pw / });
+  const before = await row.innerText();
   await button('Set secret…').click();
   await dialog.getByLabel('Name').fill('wiki_pw');
   await dialog.getByLabel(/^Value/).fill('other');
@@ -238,9 +284,12 @@ test('replacing a secret needs a confirmation, and a key can act as its creator'
   await dialog.getByLabel('Replace the secret').check();
   await confirm('Save');
   await dialog.waitFor({ state: 'detached' });
+  await until('the row shows the change', async () => (await row.innerText()) !== before);
   await showPath(page, '/settings/keys');
   await button('Create API key').click();
   await dialog.getByLabel('Name').fill('laptop');
+  for (const scope of ['services', 'memory', 'gateway'])
+    assert.equal(await dialog.getByRole('checkbox', { name: `${scope} (` }).count(), 1, scope);
   await assertFitsPhone();
   await dialog.getByLabel('Acts as').selectOption('caller');
   await confirm('Create');
@@ -252,7 +301,17 @@ test('a share shows its users, and its removal names the service that would not 
   const directory = await mkdtemp(join(tmpdir(), 'muster-share-'));
   t.after(() => rm(directory, { recursive: true }));
   await chmod(directory, 0o755);
-  await muster.muster('shares', 'create', directory);
+  await showPath(page, '/shares');
+  await button('Share directory…').click();
+  await until('the only node is filled in', async () =>
+    Boolean(await dialog.getByRole('combobox', { name: /^Node/ }).inputValue()),
+  );
+  await dialog.getByLabel(/^Directory/).fill('media');
+  await confirm('Share');
+  assert.match(await dialog.getByRole('alert').innerText(), /^[^$]*absolute path[^$]*$/);
+  await dialog.getByLabel(/^Directory/).fill(directory);
+  await confirm('Share');
+  await dialog.waitFor({ state: 'detached' });
   await muster.muster(
     'deploy',
     'gallery',
@@ -277,6 +336,120 @@ test('a share shows its users, and its removal names the service that would not 
   await button('Remove…').click();
   await dialog.getByText('belongs to the project wiki').waitFor();
   await confirm('Cancel');
+});
+
+test('a grant gives a colleague a task, a job array, a schedule or the controls of a service', async (t) => {
+  const ben = await openPage(browser, await userLink(muster, 'ben', 'submitter'), pageErrors);
+  t.after(() => ben.context().close());
+  const denied: string[] = [];
+  ben.on('response', (it) => void (it.status() === 403 && denied.push(it.url())));
+  const task = await detach('--name', 'report', '--', 'echo', 'confidential');
+  const array = await detach('--name', 'batch', '--array', '1-2', '--', 'true');
+  for (const [path, name, access, gained] of [
+    [`/tasks/${task}`, 'report', 'read', ben.getByRole('log').getByText('confidential')],
+    [`/arrays/${array}`, 'batch', 'read', ben.getByRole('link', { name: 'Download all' })],
+    ['/schedules', 'tokyo', 'read', ben.getByRole('button', { name: 'Run now' })],
+    ['/services/web', 'web', 'write', ben.getByRole('button', { name: 'Restart' })],
+  ] as const) {
+    await ben.goto(muster.origin + path);
+    await ben.locator('#content').getByText(name).filter({ visible: true }).first().waitFor();
+    assert.equal(await gained.count(), 0, path);
+    await showPath(page, path);
+    await button('Grants…').waitFor();
+    await assertFitsPhone();
+    await button('Grants…').click();
+    assert.equal(await dialog.getByRole('heading').innerText(), `Grants on ${name}`);
+    await dialog.getByRole('textbox', { name: /^Grantee/ }).fill('ben');
+    if (access === 'write') await dialog.getByLabel(/^Access/).selectOption(access);
+    await confirm('Grant');
+    await dialog.getByRole('row', { name: /^ben / }).waitFor();
+    const heading = (await dialog.getByRole('heading').boundingBox()) ?? assert.fail();
+    const table = (await dialog.getByRole('table').boundingBox()) ?? assert.fail();
+    assert.ok(table.y - heading.y - heading.height > 4, `the heading touches the table at ${path}`);
+    await assertFitsPhone();
+    await gained.waitFor();
+    assert.equal(await ben.getByRole('link', { name: 'Requests', exact: true }).count(), 0);
+    assert.deepEqual(denied.splice(0), [], path);
+    await confirm('Revoke');
+    await gained.waitFor({ state: 'detached' });
+    await confirm('Close');
+    await ben.goto('about:blank');
+    denied.length = 0;
+  }
+});
+
+test('a role changes only after a confirmation that states the effect', async () => {
+  const roleOfBen = async () => (await rowsOf('users')).find((it) => it.name === 'ben')?.role;
+  await showPath(page, '/settings/users');
+  await page.getByLabel('Role of ben').press('ArrowDown');
+  await dialog.getByText('is root on managed machines').waitFor();
+  assert.equal(await roleOfBen(), 'submitter');
+  await confirm('Change role');
+  await until('the list has the role', async () => {
+    return (await page.getByLabel('Role of ben').inputValue()) === 'admin';
+  });
+  await page.getByLabel('Role of ben').selectOption('viewer');
+  await dialog.getByText('Demoting an admin cancels their active tasks.').waitFor();
+  await confirm('Cancel');
+  assert.equal(await roleOfBen(), 'admin');
+});
+
+test('a restore lists distinct dates and every reverted variable, and keeps no typed password', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'muster-backups-'));
+  t.after(() => rm(directory, { recursive: true }));
+  await chmod(directory, 0o755);
+  const names = Array.from({ length: 12 }, (_, at) => `DATABASE_OPTION_${at + 10}`);
+  const deploy = (value: string) => {
+    const variables = names.flatMap((name) => ['--env', `${name}=${value}`]);
+    const options = ['--volume', 'photos:/photos', ...variables];
+    return muster.muster('deploy', 'album', ...options, '--', 'sleep', '1000');
+  };
+  await deploy('old');
+  await writeFile(join(directory, 'password'), 'a long password');
+  await muster.muster('secrets', 'create', 'RESTIC_PASSWORD', join(directory, 'password'));
+  const [{ name: node }] = await list('nodes', 'list');
+  const to = `${node}:${directory}/repository`;
+  await muster.muster('backup', 'album', '--to', to, '--password-secret', 'RESTIC_PASSWORD');
+  await muster.muster('backup', 'album');
+  await deploy('new');
+
+  await showPath(page, '/backups');
+  const note = page.getByRole('table', { name: 'Backups' }).getByText('on the same disk');
+  assert.match(await note.innerText(), /^Only on request; /);
+  await button('Restore from a repository…').click();
+  await dialog.getByLabel(/^Location/).selectOption(to);
+  await dialog.getByRole('combobox', { name: /^Password/ }).selectOption('Enter another…');
+  await dialog.getByLabel('Password to save').fill('a long password');
+  await confirm('Find backups');
+  await dialog.getByLabel(/^Date/).waitFor();
+  const dates = await dialog.getByLabel(/^Date/).locator('option').allInnerTexts();
+  assert.equal(new Set(dates.map((it) => /^.*\d\d:\d\d:\d\d/.exec(it)?.[0])).size, 2);
+  await assertFitsPhone();
+  await confirm('Show the plan');
+  const plan = await dialog.getByRole('region', { name: 'Plan' }).innerText();
+  await assertFitsPhone();
+  assert.match(plan, /as of .*\d\d:\d\d:\d\d/);
+  assert.ok(plan.includes(`reverts the variables ${names.join(', ')}.`), plan);
+  await confirm('Restore');
+  await dialog.getByText('The restore of album succeeded').waitFor();
+  await assertFitsPhone();
+  const hasTyped = async () =>
+    (await rowsOf('secrets')).some((it) => it.name === 'RESTIC_PASSWORD_2');
+  assert.ok(await hasTyped());
+  await confirm('Done');
+  await until('the typed password is removed', async () => !(await hasTyped()));
+});
+
+test('the list of operations is not called empty while it loads', async () => {
+  const { promise: released, resolve: release } = Promise.withResolvers<void>();
+  await page.route('**/data-operations', (route) => released.then(() => route.continue()));
+  await page.goto(`${muster.origin}/volumes`);
+  await page.getByRole('heading', { name: 'Operations' }).waitFor();
+  const claims = await page.getByText('has run recently').count();
+  release();
+  await page.getByRole('table', { name: 'Operations' }).waitFor();
+  await page.unrouteAll({ behavior: 'wait' });
+  assert.equal(claims, 0);
 });
 
 test('the controller frees a region only for a caller who may free it', async (t) => {
@@ -337,7 +510,7 @@ test('a further device gets a link that signs its browser in', async () => {
   await device.context().close();
 });
 
-test('the quick filters fit next to the form on a laptop', async () => {
+test('the quick filters and the example of packages fit on a laptop', async () => {
   await page.setViewportSize({ width: 1280, height: 800 });
   await showPath(page, '/tasks/new');
   await page.locator('.segmented').getByText('Replicas').waitFor();
@@ -347,6 +520,10 @@ test('the quick filters fit next to the form on a laptop', async () => {
       .evaluateAll((all) => all.filter((it) => it.scrollWidth > it.clientWidth).length),
     0,
   );
+  // Only a value, and not a placeholder, counts towards the width of an input's content.
+  const packages = panel.getByLabel('Packages');
+  await packages.fill((await packages.getAttribute('placeholder')) ?? assert.fail());
+  assert.equal(await packages.evaluate((it) => it.scrollWidth - it.clientWidth), 0);
   await page.setViewportSize({ width: 1440, height: 900 });
 });
 

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { connect } from '../../src/client/connect.ts';
+import type { ApiRole } from '../../src/domain/roles.ts';
 import type { TerminalCommand } from '../../src/execution/pty/ports.ts';
 import { nodeSocketPath } from '../../src/lib/data-directory.ts';
 import { canRunInProcess, runCliInProcess } from '../support/command-line.ts';
@@ -87,13 +88,16 @@ export async function startMuster(
 }
 
 /** Creates a user with the viewer role, and returns a link that signs a browser in as that user. */
-export async function viewerLink({ home }: MusterHome): Promise<string> {
+export const viewerLink = (node: MusterHome): Promise<string> => userLink(node, 'vera', 'viewer');
+
+/** Creates a user, and returns a link that signs a browser in as that user. */
+export async function userLink({ home }: MusterHome, name: string, role: ApiRole): Promise<string> {
   const socketPath = nodeSocketPath(home);
   const root = await connect({ socketPath });
-  await root.request('POST /users', { name: 'vera', role: 'viewer', password: 'a long password' });
-  const { key: apiKey } = await root.request('POST /logins', { user: 'vera' });
-  const viewer = await connect({ socketPath, apiKey });
-  const { url } = await viewer.request('POST /signin-links');
-  await Promise.all([root.close(), viewer.close()]);
+  await root.request('POST /users', { name, role, password: 'a long password' });
+  const { key: apiKey } = await root.request('POST /logins', { user: name });
+  const user = await connect({ socketPath, apiKey });
+  const { url } = await user.request('POST /signin-links');
+  await Promise.all([root.close(), user.close()]);
   return url;
 }
