@@ -5,8 +5,9 @@ import type { Browser, Page } from 'playwright-core';
 import { audit } from '../../src/cluster/membership/enrolment/testing.ts';
 import { spareNode } from '../../src/core/nodes/inventory/testing/spare-node.ts';
 import { type TestCluster, testCluster } from '../../src/daemon/testing/cluster.ts';
-import { TestWorker } from '../../src/daemon/testing/worker.ts';
+import { registration, TestWorker } from '../../src/daemon/testing/worker.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
+import { nextFrame, overflowFindings } from './page-checks.ts';
 import { launchBrowser, openPage } from './test-browser.ts';
 
 let cluster: TestCluster;
@@ -106,6 +107,60 @@ test('on a phone, each node is a card with one line per GPU', async () => {
   await rig.getByRole('link', { name: 'rig' }).click();
   await page.getByRole('heading', { name: 'Running now' }).waitFor();
   assert.deepEqual(pageErrors, []);
+});
+
+/** Joins a node that has one GPU for each load, and reports these loads until its end. */
+async function joinWithGpus(name: string, loads: readonly object[], tags: string[] = []) {
+  const gpus = loads.map((load, id) => ({
+    ...gpuOf(id),
+    model: 'NVIDIA GeForce RTX 3090',
+    uuid: `GPU-${name}-${id}`,
+    ...load,
+  }));
+  const worker = new TestWorker(cluster, await cluster.join(name), {
+    heartbeat_ms: 600_000,
+    capabilities: tags,
+    hardware_specs: { ...registration.hardware_specs, gpus },
+  });
+  worker.reportMetrics({ system_metrics: {}, gpus });
+  return { shutDown: () => worker.shutDown({ gpus }) };
+}
+
+test('a GPU that other processes use is not available, and its column sorts across nodes', async () => {
+  await joinWithGpus('lab-a', [{ temperature: 83, utilization: 97 }, { temperature: 40 }]);
+  await joinWithGpus('lab-b', [{ temperature: 62 }, { temperature: 55 }]);
+  await page.goto(`${origin()}/hardware?q=lab-&sort=-temp`);
+  const card = page.getByRole('listitem').filter({ hasText: 'other processes' });
+  assert.match(await card.innerText(), /Available: .*, 1 GPU$/m);
+  assert.deepEqual(await overflowFindings(page, 'html'), []);
+  await page.setViewportSize({ width: 1440, height: 900 });
+  const rows = page.getByRole('row', { name: /3090/ });
+  await rows.filter({ hasText: '55' }).waitFor();
+  const shown = (await rows.allInnerTexts()).map((it) =>
+    it.match(/lab-.|(?<=\s)(83|62|55|40)(?=\s)/g)?.join(' '),
+  );
+  assert.deepEqual(shown, ['lab-a 83', 'lab-b 62', 'lab-b 55', 'lab-a 40']);
+});
+
+test('a node that has gone shows all its tags, but no load of its GPU', async () => {
+  const tags = Array.from({ length: 30 }, (_, at) => `library-${at + 10}`);
+  const worker = await joinWithGpus('gone', [{ temperature: 77, utilization: 97 }], tags);
+  await page.goto(`${origin()}/nodes/gone`);
+  const gpus = page.getByRole('region', { name: 'GPUs' });
+  await gpus.getByText('77').waitFor();
+  assert.match(await page.getByText('library-10').innerText(), /library-39/);
+  worker.shutDown();
+  await page.getByText('left', { exact: true }).waitFor();
+  assert.doesNotMatch(await gpus.innerText(), /77/);
+  await page.goto(`${origin()}/memory`);
+  // The controller's own node has no worker in this cluster.
+  await page.getByText('The regions on 2 nodes that are not online are not shown.').waitFor();
+  await page.goto(`${origin()}/hardware?sort=-temp`);
+  const row = page.getByRole('row', { name: /^gone .*3090/ });
+  assert.doesNotMatch(await row.innerText(), /77|97|other processes/);
+  await page.setViewportSize({ width: 390, height: 844 });
+  await nextFrame(page);
+  assert.deepEqual(await overflowFindings(page, 'html'), []);
 });
 
 test('a large cluster is paged, filtered and sorted across all pages', async () => {

@@ -138,11 +138,11 @@ export class TestWorker {
   }
 
   /** Announces a graceful shutdown, and disconnects. */
-  shutDown(): void {
+  shutDown(measured: Pick<DataOf<'metrics'>, 'gpus'> = {}): void {
     const data = { system_metrics: { cpu_usage: 100, memory_usage: 50 }, active_tasks: 0 };
     this.#send({
       message_type: 'heartbeat',
-      data: { ...data, status: 'stopping', last_activity: null },
+      data: { ...data, ...measured, status: 'stopping', last_activity: null },
     });
     this.disconnect();
   }

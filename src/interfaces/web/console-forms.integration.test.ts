@@ -13,11 +13,14 @@ import { emptyForm, specOf, type TaskForm } from '../../../console/model/task-fo
 import { until } from '../../../tests/support/until.ts';
 import { storageNode } from '../../apps/backups/testing.ts';
 import { inventoryNodeView } from '../../core/nodes/inventory/controller.ts';
+import { testCluster } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { forServices, registration, TestWorker } from '../../daemon/testing/worker.ts';
 import { SkippingClock } from '../../lib/testing/skipping-clock.ts';
 import { testSmtpServer } from '../../observability/alerts/testing/smtp-server.ts';
 import { testWebhook } from '../../observability/alerts/testing/webhook.ts';
+import { TestClient } from '../../platform/http/testing/client.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 
 const clock = new SkippingClock();
 const { cluster, client } = await startCluster({
@@ -81,7 +84,7 @@ test('a task with a GPU counts as GPU-hours in each grouping of the Usage page',
   }
 });
 
-test('each kind of channel delivers its test notification, and remembers when', async (t) => {
+test('each kind of channel delivers its test notification, and a restart keeps its time', async (t) => {
   const hook = await testWebhook(t);
   const smtp = await testSmtpServer(t);
   const form = {
@@ -97,8 +100,24 @@ test('each kind of channel delivers its test notification, and remembers when', 
   assert.equal(hook.posts.length, 2);
   assert.deepEqual(smtp.mails[0]?.to, ['ann@example.org', 'bob@example.org']);
   await call('POST', 'alerts/test', { channel: 'webhook' });
-  const stored = await cluster.store.documents('alert_channels');
-  assert.match(JSON.stringify(stored), /"lastSentAt":\d/);
+  const deliveryOf = (channels: readonly Record<string, unknown>[]) =>
+    channels.flatMap(({ name, state, last_sent_at: at }) =>
+      name === 'webhook' ? { state, at } : [],
+    );
+  const before = deliveryOf(await call('GET', 'alerts/channels'));
+  assert.partialDeepStrictEqual(before, [{ state: 'ok' }]);
+  const store = createMemoryStore();
+  await store.open();
+  const collection = 'alert_channels';
+  for (const { id, body } of await cluster.store.documents(collection))
+    await store.commit([{ kind: 'document.put', collection, id, body }]);
+  const restarted = await testCluster({ store });
+  const reader = new TestClient(restarted.apiServer);
+  t.after(() => reader.close().then(() => restarted.stop()));
+  const { json } = await reader.call('GET', '/api/v1/alerts/channels', {
+    key: await restarted.key('admin'),
+  });
+  assert.deepEqual(deliveryOf(Object(json.data)), before);
 });
 
 test('a backup to each kind of server gives the node its address and credentials', async () => {
@@ -155,17 +174,22 @@ test('the editor shows a .env without its secret, and an edit keeps the other li
   assert.partialDeepStrictEqual(spec.env, { TITLE: 'New', TZ: 'Asia/Tokyo' });
 });
 
-test('the list shows no load for the GPU of a node that is offline', async () => {
+test('the list shows neither traffic nor GPU load for a node that is offline', async () => {
   const pc = new TestWorker(cluster, await cluster.join('pc'));
   const listed = () => inventoryNodeView(cluster.nodeDirectory.find('pc'), () => assert.fail());
-  pc.reportMetrics({ system_metrics: {}, gpus: [{ ...gpu, utilization: 97, temperature: 83 }] });
+  pc.reportMetrics({
+    system_metrics: { network_in_bytes_per_s: 600, network_out_bytes_per_s: 40 },
+    gpus: [{ ...gpu, utilization: 97, temperature: 83, memory_used_bytes: 2 ** 32 }],
+  });
   await until('the load is listed', () => listed().gpus[0]?.utilization === 97);
+  assert.equal(listed().network_bytes_per_s, 640);
   pc.disconnect();
   await until('the node is offline', () => {
     clock.skip(1000);
     return listed().state === 'offline';
   });
   assert.partialDeepStrictEqual(listed().gpus, [
-    { model: 'RTX', utilization: null, temperature: null },
+    { model: 'RTX', utilization: null, temperature: null, memory_used_bytes: null },
   ]);
+  assert.equal(listed().network_bytes_per_s, null);
 });

@@ -89,6 +89,22 @@ test('a filter matches the headings and states that are shown, and a column sort
   ]);
 });
 
+test('nodes sort by their reserved CPUs, and the filter finds one that is draining', () => {
+  const busy = nodes.map((node) =>
+    node.name === 'nas' ? { ...node, cpus_reserved: 2, draining: true } : node,
+  );
+  const names = (query: Partial<NodeListQuery>) => {
+    const select = compileNodeList(
+      { list: 'allocation', page: 1, page_size: 9, ...query },
+      () => [],
+    );
+    return select(busy).nodes.map(({ name }) => name);
+  };
+  assert.deepEqual(names({ sort: 'cpus' }), ['rig', 'nas']);
+  assert.deepEqual(names({ sort: '-cpus' }), ['nas', 'rig']);
+  assert.deepEqual(names({ filter: 'state:draining' }), ['nas']);
+});
+
 test('a busy GPU counts as used, and an offline node has no capacity', () => {
   const counts = (state: string) => {
     const totals = nodeTotals(nodes.map((node) => ({ ...node, state })));
