@@ -31,8 +31,7 @@ describe('a batch on a node with one CPU and a slow link', () => {
       cwd,
     });
     const client = await controller.client();
-    const tasksIn = async (state: TaskView['state']) =>
-      await client.all('GET /tasks', { state });
+    const tasksIn = async (state: TaskView['state']) => await client.all('GET /tasks', { state });
     await until('four items are on the node', async () => {
       const placed = [...(await tasksIn('assigned')), ...(await tasksIn('running'))];
       return new Set(placed.map(({ id }) => id)).size >= 4;
