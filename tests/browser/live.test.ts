@@ -98,6 +98,8 @@ test('a worker redirects to the console, where an admin makes it a controller', 
   await page.getByRole('button', { name: 'Add controller…' }).click();
   const dialog = page.getByRole('dialog');
   await dialog.getByRole('option').nth(1).waitFor({ state: 'attached' });
+  await dialog.getByRole('button', { name: 'Add' }).click();
+  await dialog.locator('label').getByRole('alert').waitFor();
   await dialog.getByLabel('Node').selectOption({ index: 1 });
   await dialog.getByRole('button', { name: 'Add' }).click();
   await dialog.waitFor({ state: 'detached' });
