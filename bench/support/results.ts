@@ -65,7 +65,7 @@ goals are therefore ratios (×) to another program that was measured in the same
 
 The figures of \`batches\` are medians of three rounds, in turns with the peer, for the executable of \`npm run build\`. The
 files are random, and their sizes vary by half around the stated one. The command is \`tr\`, so copying dominates.
-The recorded run lacks the row for \`--sync\`.
+Those of \`single-tasks\` and \`connections\` are medians of the CPU time of all processes, for the same executable.
 
 | Figure | Goal | Measured | Benchmark | Run |
 |---|---|---|---|---|
