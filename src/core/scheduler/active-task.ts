@@ -67,6 +67,8 @@ export interface ArrayTerms {
   readonly isPinned: boolean;
   /** Returns the number of items that have no task yet. */
   backlog(): number;
+  /** Whether the items have outputs, and none has yet shown how much space they need. */
+  hasUnsizedOutputs(): boolean;
   /** Returns the stored results on each node. */
   tallies(): NodeTallies;
   /** Called when a node has a free slot, but too little memory or disk space for another item. */

@@ -7,7 +7,7 @@ import { lendingWith, TestCluster } from './testing/cluster.ts';
 /** Starts an array on nodes with one slot each, and ends its first task. */
 function afterFirst({
   spec = {},
-  failFast = false,
+  terms = {},
   nodes = ['a'],
   runMs = 5,
   inputBytes = 0,
@@ -20,7 +20,7 @@ function afterFirst({
     inputs: [{ path: 'in', sha256: String(index).padStart(64, '0'), size_bytes: inputBytes }],
   });
   const ownSpecOf = inputBytes > 0 ? inputOf : undefined;
-  cluster.addArray(100, { resources: { cpus: 1 }, ...spec }, { failFast }, ownSpecOf);
+  cluster.addArray(100, { resources: { cpus: 1 }, ...spec }, terms, ownSpecOf);
   const assigned = () =>
     [...cluster.stored.values()]
       .filter(({ state, nodeId }) => state === 'assigned' && nodeId === 'a')
@@ -62,7 +62,8 @@ test('tasks are not bundled if they are long, or if waiting could harm them', ()
   const tied = { on_disconnect: 'wait' } as const;
   for (const options of [
     { runMs: 300 },
-    { failFast: true },
+    { terms: { failFast: true } },
+    { terms: { hasUnsizedOutputs: () => true } },
     { spec: { restart: 'no' } as const },
     { spec: tied, nodes: ['a', 'b'] },
   ])

@@ -125,6 +125,7 @@ export function arrayTerms(id: string, spec: Partial<TaskSpec> = {}): ArrayTerms
     generation: 0,
     isPinned: false,
     backlog: () => 0,
+    hasUnsizedOutputs: () => false,
     tallies: () => ({}),
     onLimited: () => {},
   };

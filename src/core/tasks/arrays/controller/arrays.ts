@@ -147,6 +147,7 @@ export class JobArrays implements Reconciler {
       generation,
       isPinned: isPinned(array),
       backlog: () => this.#backlogs.get(id) ?? 0,
+      hasUnsizedOutputs: () => hasOutputs(array) && this.progressOf(array).done === 0,
       tallies: () => this.progressOf(array).nodes ?? {},
       onLimited: (nodeId, limit) =>
         void this.#limits.set(
@@ -284,8 +285,7 @@ export class JobArrays implements Reconciler {
   #isNeeded(array: ArrayRecord): boolean {
     const { endedAt, outputBytes, failed, cancelled } = this.progressOf(array);
     if (endedAt === null) return true;
-    const { outputs, output_changes: hasChanges } = array.spec;
-    const mayHaveOutputs = Boolean((outputs ?? hasChanges) && (outputBytes ?? failed + cancelled));
+    const mayHaveOutputs = hasOutputs(array) && (outputBytes ?? failed + cancelled) > 0;
     if (this.#storage === undefined) return false;
     return this.#storage.holdsOutputs(array.id, endedAt) ?? mayHaveOutputs;
   }
@@ -509,9 +509,15 @@ export class JobArrays implements Reconciler {
       turn.settle(at.wallMs);
       // Reconcile again to cancel the remaining tasks.
       if (array.failFast && turn.progress.failed > 0) this.#due.add(id);
+      // The throttle must see the first output's size before a bundle is filled.
+      if (turn.progress.outputBytes && this.progressOf(array).done === 0) this.#due.add(id);
       return this.#stepsOf(array, turn);
     });
   }
+}
+
+function hasOutputs({ spec }: ArrayRecord): boolean {
+  return Boolean(spec.outputs ?? spec.output_changes);
 }
 
 function isFailedAttempt({ state, outcome }: AttemptRecord): boolean {
