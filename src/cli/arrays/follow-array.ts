@@ -167,6 +167,7 @@ function resultReceiver(
   const repeated = new RepeatedErrors();
   let noticesLeft = reportedFailuresMax;
   let stdout = readStdoutAhead(client, []);
+  const incomplete: string[] = [];
   return {
     expect(results: readonly JobArrayResultView[]): void {
       if (!isSilent) stdout = readStdoutAhead(client, results);
@@ -180,11 +181,9 @@ function resultReceiver(
       };
       const isRepeated = repeated.has(result, labels);
       await skipped?.printBefore(task.index ?? 0);
-      if (!isSilent)
-        await printResult(cli, client, result, labels, {
-          printsErrors: !isRepeated,
-          ahead: stdout,
-        });
+      const printing = { printsErrors: !isRepeated, ahead: stdout };
+      if (!isSilent && !(await printResult(cli, client, result, labels, printing)))
+        incomplete.push(`${array.id}.${task.index}`);
       await files?.add(result, array, signal);
       onResult?.(task);
       if (namesFailure(task, array, isRepeated) && noticesLeft-- > 0)
@@ -196,6 +195,7 @@ function resultReceiver(
         await cli.note(
           `muster: ${counted(repeated.count, 'more item')} failed with an error shown above`,
         );
+      if (incomplete.length > 0) throw stdoutDeleted(incomplete);
     },
   };
 }
@@ -234,6 +234,15 @@ function waitExplainer(cli: Cli, { isSilent, isOnce, stream }: FollowArrayOption
       await cli.note(`muster: ${isPaused ? '' : 'waiting: '}${printable(reason)}`);
     },
   };
+}
+
+function stdoutDeleted(items: readonly string[]): MusterError {
+  const names = items.slice(0, reportedFailuresMax).join(', ');
+  const more = items.length > reportedFailuresMax ? ' and more' : '';
+  return new MusterError('DATA_LOSS', `the stdout of ${counted(items.length, 'item')} is missing`, {
+    details: `it is no longer stored in full for ${names}${more}; the others were printed`,
+    suggestion: 'run them again, or write long output to a file, which is kept until you fetch it',
+  });
 }
 
 function resultsDeleted({ id, count }: JobArrayView, foundCount: number): MusterError {

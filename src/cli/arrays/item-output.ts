@@ -5,6 +5,7 @@ import type { MusterClient } from '../../client/muster-client.ts';
 import { ReadAhead } from '../../client/read-ahead.ts';
 import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import type { JobArrayResultView } from '../../core/tasks/arrays/api.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import type { Output } from '../output.ts';
@@ -59,35 +60,45 @@ export function readStdoutAhead(
   );
 }
 
-/** @param options `ahead` comes from `readStdoutAhead`. */
+/**
+ * Resolves with false if the item's stdout is no longer stored in full.
+ * @param options `ahead` comes from `readStdoutAhead`.
+ */
 export async function printResult(
   cli: Cli,
   client: MusterClient,
   { task, stdout, stderr }: JobArrayResultView,
   labels: Labels,
   { printsErrors, ahead }: { readonly printsErrors: boolean; readonly ahead: ReadAhead },
-): Promise<void> {
+): Promise<boolean> {
   // If the command could not start, print the reason, which is more informative than the sandbox's
   // own error output.
   if (task.reason_code === 'not_started' && task.reason !== null) {
     const line = `${labels.prefix ?? ''}${labels.tag ?? ''}${printable(task.reason)}\n`;
-    return printsErrors ? await cli.err.write(line) : undefined;
+    if (printsErrors) await cli.err.write(line);
+    return true;
   }
   const streams = [
     ['stdout', stdout, cli.out],
     ['stderr', stderr, cli.err],
   ] as const;
+  let isWhole = true;
   for (const [stream, { size_bytes: size, tail_base64: tail }, output] of streams) {
     if (size === 0 || (stream === 'stderr' && !printsErrors)) continue;
     const bytes = Buffer.from(tail, 'base64');
     const read = stream === 'stdout' ? await ahead.take(task.id) : undefined;
     // The result includes only the tail of long output, so read the log in that case.
-    await printOutput(
-      output,
-      bytes.length >= size ? [bytes] : (read ?? logOf(client, task.id, stream)),
-      labels,
-    );
+    const content = bytes.length >= size ? [bytes] : (read ?? logOf(client, task.id, stream));
+    try {
+      await printOutput(output, content, labels);
+    } catch (error) {
+      if (toMusterError(error).code !== 'DATA_LOSS') throw error;
+      // The end of a diagnostic is useful, whereas that of a result would pass for all of it.
+      if (stream === 'stderr') await printOutput(output, [Buffer.from('…'), bytes], labels);
+      else isWhole = false;
+    }
   }
+  return isWhole;
 }
 
 export async function printOutput(
@@ -102,7 +113,7 @@ export async function printOutput(
       await output.writeTaskOutput(Buffer.from(`${prefix}${line}\n`));
 }
 
-/** Yields the output of a task that has ended, and resumes if the connection is lost. */
+/** Yields the output of an ended task, across lost connections. Throws DATA_LOSS at a gap. */
 async function* logOf(
   client: MusterClient,
   id: string,
@@ -119,7 +130,11 @@ async function* logOf(
   } catch (error) {
     if (body.errored === null) throw error;
     for await (const event of client.followLog(id, { stream, retryTimeoutMs: Infinity })) {
-      if (event.type === 'log') yield event.bytes.subarray(Math.max(0, readBytes - event.offset));
+      if (event.type !== 'log') continue;
+      if (event.offset > readBytes) throw new MusterError('DATA_LOSS', 'the output has a gap');
+      const bytes = event.bytes.subarray(readBytes - event.offset);
+      readBytes += bytes.length;
+      yield bytes;
     }
   }
 }

@@ -1,12 +1,14 @@
 /** Tests collecting the results of job arrays on a real node whose file store overflows. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import type { JobArrayView } from '../../core/tasks/arrays/api.ts';
+import { externalAttemptsDirectory } from '../../lib/system/task-paths.ts';
 import { runCli } from '../testing.ts';
 
 /** A loopback address unique to this test process, so that the default ports are free. */
@@ -118,6 +120,20 @@ test('a job array pauses at the quota, also after a restart, and continues when 
   const { code, stderr } = await muster(`fetch ${id} --follow`, '', user);
   assert.match(stderr, /12 fetched, 0 failed, 0 missing, 0 unfinished\n$/);
   assert.equal(code, 0);
+});
+
+test('the stdout of the other items is printed if a node has deleted a long one', async () => {
+  const id = await succeed('run -d --array 1-3', 'yes $MUSTER_INDEX | head -c 20000');
+  await succeed(`tasks wait ${id}`);
+  const { id: taskId } = JSON.parse(await succeed(`tasks show ${id}.2 --format json`));
+  const places = [join(home, 'attempts'), externalAttemptsDirectory(home)];
+  const logs = places.map((attempts) => join(attempts, 'ended', `${taskId}.1`));
+  await rm(await until('the log is retained', () => logs.find(existsSync)), { recursive: true });
+  for (const line of [`logs ${id}`, `logs ${id} --follow`]) {
+    const { code, stdout, stderr } = await muster(line);
+    assert.deepEqual([code, stdout.length, stdout.includes('2')], [1, 40_000, false]);
+    assert.match(stderr, new RegExp(`the stdout of 1 item is missing.*${id}\\.2\\b`, 's'));
+  }
 });
 
 test('the files of a failed item arrive, what they replace is kept, and fetch names the item', async () => {

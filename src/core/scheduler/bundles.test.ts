@@ -5,13 +5,7 @@ import { features } from './placement/demand.ts';
 import { lendingWith, TestCluster } from './testing/cluster.ts';
 
 /** Starts an array on nodes with one slot each, and ends its first task. */
-function afterFirst({
-  spec = {},
-  terms = {},
-  nodes = ['a'],
-  runMs = 5,
-  inputBytes = 0,
-} = {}) {
+function afterFirst({ spec = {}, terms = {}, nodes = ['a'], runMs = 5, inputBytes = 0 } = {}) {
   const cluster = new TestCluster();
   const lending = lendingWith({ directories: ['/data'], writable_directories: ['/data'] });
   for (const node of nodes)

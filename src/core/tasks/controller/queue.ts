@@ -737,6 +737,11 @@ export class Queue implements NodeTracker {
     if (ms > 0) this.#observe(this.#dispatcher.handle(moment, { type: 'stalled', ms }));
   }
 
+  /** Whether the node is a member of the cluster, even if it is offline. */
+  hasNode(nodeId: string): boolean {
+    return this.#nodes.record(nodeId) !== undefined;
+  }
+
   /** Resolves once all work that is due has been decided and committed. Rejects like `submit`. */
   async flush(): Promise<void> {
     await this.#inputDurably({ type: 'tick' });

@@ -267,6 +267,25 @@ test('if the node is offline, only the tail is returned and the gap is reported'
   assert.equal((await whole).text.length, 100_000);
 });
 
+test('a log that its node has deleted is reported as lost, so that no client waits for it', async () => {
+  const id = await submit();
+  worker.end(await worker.run(), { stdout: outputTail(large, 100_000) });
+  await client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
+  const raw = client.call('GET', `/api/v1/tasks/${id}/logs`, { key });
+  (await serveLogRequest()).body.end();
+  assert.equal((await raw).status, 410);
+});
+
+test('the log of a removed node is reported as lost', async () => {
+  const leaving = new TestWorker(cluster, await cluster.join('leaving'));
+  const id = await submit({ requirements: { node: 'leaving' } });
+  leaving.end(await leaving.run(), { stdout: outputTail(large, 100_000) });
+  await client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
+  const removal = await client.call('DELETE', '/api/v1/nodes/leaving', { key });
+  assert.ok(removal.status < 300, removal.text);
+  assert.equal((await client.call('GET', `/api/v1/tasks/${id}/logs`, { key })).status, 410);
+});
+
 test('tailing a running task returns its last bytes, then new output', async () => {
   const id = await submit();
   const running = await worker.run();

@@ -200,12 +200,13 @@ class RawLog {
     this.#reply.raw.writeHead(200, headers).flushHeaders();
   }
 
-  /** Rejects with UNAVAILABLE if there is a gap in the output. */
+  /** Rejects with UNAVAILABLE or DATA_LOSS if there is a gap in the output. */
   readonly emit = async (event: LogEvent): Promise<void> => {
     if (event.kind !== 'output' || event.bytes.length === 0) return;
     if (this.#attempt !== null && event.attempt !== this.#attempt) this.#next = 0;
     this.#attempt = event.attempt;
-    if (this.#next !== null && event.offsetBytes !== this.#next) throw missingBytes();
+    if (this.#next !== null && event.offsetBytes !== this.#next)
+      throw event.isGapFinal ? deletedBytes() : missingBytes();
     this.#next = event.offsetBytes + event.bytes.length;
     this.start();
     await writeWithBackpressure(this.#reply.raw, event.bytes, this.#signal);
@@ -217,12 +218,20 @@ class RawLog {
   }
 }
 
+const tailAdvice = 'read only the end with --tail, or with tail_bytes in the API';
+
 function missingBytes(): MusterError {
   return new MusterError('UNAVAILABLE', 'the start of this output is not available', {
+    details: 'the controller has only its end, and the node that ran the task is unreachable',
+    suggestion: `start Muster on that node if it is down, or ${tailAdvice}`,
+  });
+}
+
+function deletedBytes(): MusterError {
+  return new MusterError('DATA_LOSS', 'the start of this output is no longer stored', {
     details:
-      'the controller has only its end, and the node that ran the task is unreachable or no longer has it',
-    suggestion:
-      'start Muster on that node if it is down, or request only the end with tail_bytes=16384',
+      'the controller has only its end, and the node that ran the task has deleted the rest or was removed',
+    suggestion: `run the task again, or ${tailAdvice}`,
   });
 }
 

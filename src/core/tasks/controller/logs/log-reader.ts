@@ -36,6 +36,8 @@ export interface OutputEvent {
    * gap.
    */
   readonly offsetBytes: number;
+  /** Set if no node has the bytes of such a gap, so that a later read cannot fill it. */
+  readonly isGapFinal?: true;
   readonly bytes: Buffer;
   /** With `LogReadOptions.sinceAt`: the time by which the bytes had been written, in ms since 1970. */
   readonly writtenAt?: number;
@@ -208,6 +210,8 @@ class AttemptOutput {
   #offset: number;
   /** Whether only the end was requested, and none of it has been sent yet. */
   #mayStartLater = false;
+  /** Whether the node has sent all that it has, or was removed. */
+  #isNodeExhausted = false;
   /** The marks of the bytes that remain to be sent, last first. Null unless times were requested. */
   #marks: LogMark[] | null = null;
 
@@ -229,6 +233,8 @@ class AttemptOutput {
       (error: unknown) => ({ error }),
     );
     if (isFinalLogError(failure?.error)) throw failure.error;
+    this.#isNodeExhausted =
+      known !== undefined && (!failure || (await this.#deps.watch.isNodeRemoved(this.#attempt)));
     // The attempt may have ended during the request, and the node may then have deleted its output.
     // Read the attempt's stored result again, because it contains the end of the output.
     const tail = tailOf(await this.#end(), this.#stream);
@@ -462,6 +468,7 @@ class AttemptOutput {
       stream: this.#stream,
       attempt: this.#attempt,
       offsetBytes,
+      ...(this.#isNodeExhausted && { isGapFinal: true }),
       bytes,
       ...(writtenAt !== undefined && { writtenAt }),
     });

@@ -111,4 +111,10 @@ export class TaskWatch {
     const records = await this.#queue.attempts(this.#task);
     return records.find((record) => record.attempt === attempt)?.nodeId ?? null;
   }
+
+  /** Whether the node that held the attempt's output has left the cluster. */
+  async isNodeRemoved(attempt: number): Promise<boolean> {
+    const nodeId = await this.nodeOf(attempt);
+    return nodeId !== null && !this.#queue.hasNode(nodeId);
+  }
 }
