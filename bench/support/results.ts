@@ -1,6 +1,7 @@
 /** Collects the headline figures of benchmarks, and generates bench/RESULTS.md from them. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
+import { givenExecutable } from './executable.ts';
 import { overviewChart } from './overview-chart.ts';
 
 export interface Figure {
@@ -16,6 +17,8 @@ export interface Run {
   /** YYYY-MM-DD. */
   readonly date: string;
   readonly cores: number;
+  /** Whether the nodes ran from an executable, instead of the sources. Not every run records it. */
+  readonly isExecutable?: boolean;
   readonly figures: readonly Figure[];
 }
 
@@ -35,6 +38,7 @@ export function saveResults(benchmark: string): void {
   const run = {
     date: new Date().toISOString().slice(0, 10),
     cores: availableParallelism(),
+    isExecutable: givenExecutable !== undefined,
     figures,
   };
   writeFileSync(dataUrl, `${JSON.stringify({ ...readRuns(), [benchmark]: run }, null, 2)}\n`);
@@ -50,8 +54,8 @@ export function readRuns(): Readonly<Record<string, Run>> {
 
 /** Returns the content of bench/RESULTS.md. */
 export function renderResults(): string {
-  const rows = Object.entries(readRuns()).flatMap(([benchmark, { date, cores, figures }]) =>
-    figures.map((figure) => `| ${cellsOf(figure)} | \`${benchmark}\` | ${date}, ${cores} cores |`),
+  const rows = Object.entries(readRuns()).flatMap(([benchmark, run]) =>
+    run.figures.map((figure) => `| ${cellsOf(figure)} | \`${benchmark}\` | ${describeRun(run)} |`),
   );
   return `# Benchmark results
 
@@ -62,10 +66,11 @@ including those that only print their measurements.
 
 The figures come from shared virtual machines, where absolute values vary by a factor of four between runs. Most
 goals are therefore ratios (×) to another program that was measured in the same run. **Bold** marks a missed goal.
+A run that says *executable* used that of \`npm run build\`, which is compiled to machine code. A clone starts more slowly, and needs more memory.
 
-The figures of \`batches\` are medians of three rounds, in turns with the peer, for the executable of \`npm run build\`. The
+The figures of \`batches\` are medians of three rounds, in turns with the peer. The
 files are random, and their sizes vary by half around the stated one. The command is \`tr\`, so copying dominates.
-Those of \`single-tasks\` and \`connections\` are medians of the CPU time of all processes, for the same executable.
+Those of \`single-tasks\` and \`connections\` are medians of the CPU time of all processes.
 
 | Figure | Goal | Measured | Benchmark | Run |
 |---|---|---|---|---|
@@ -75,6 +80,11 @@ ${rows.join('\n')}
 
 export function renderOverview(): string {
   return overviewChart(Object.values(readRuns()).flatMap(({ figures }) => figures));
+}
+
+function describeRun({ date, cores, isExecutable }: Run): string {
+  const build = isExecutable === undefined ? [] : [isExecutable ? 'executable' : 'sources'];
+  return [date, `${cores} cores`, ...build].join(', ');
 }
 
 function cellsOf(figure: Figure): string {
