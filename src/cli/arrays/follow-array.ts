@@ -161,7 +161,7 @@ export function continuationOf(
 function resultReceiver(
   cli: Cli,
   client: MusterClient,
-  { isSilent, files, skipped, tagOf, onResult }: FollowArrayOptions,
+  { isSilent, isOnce, files, skipped, tagOf, onResult }: FollowArrayOptions,
   signal: AbortSignal | undefined,
 ) {
   const repeated = new RepeatedErrors();
@@ -181,9 +181,9 @@ function resultReceiver(
       };
       const isRepeated = repeated.has(result, labels);
       await skipped?.printBefore(task.index ?? 0);
-      const printing = { printsErrors: !isRepeated, ahead: stdout };
+      const printing = { printsErrors: !isRepeated, waitsForNode: !isOnce, ahead: stdout };
       if (!isSilent && !(await printResult(cli, client, result, labels, printing)))
-        incomplete.push(`${array.id}.${task.index}`);
+        incomplete.push(`${array.id}.${task.index} on ${task.node ?? 'a removed node'}`);
       await files?.add(result, array, signal);
       onResult?.(task);
       if (namesFailure(task, array, isRepeated) && noticesLeft-- > 0)
@@ -195,7 +195,7 @@ function resultReceiver(
         await cli.note(
           `muster: ${counted(repeated.count, 'more item')} failed with an error shown above`,
         );
-      if (incomplete.length > 0) throw stdoutDeleted(incomplete);
+      if (incomplete.length > 0) throw stdoutMissing(incomplete);
     },
   };
 }
@@ -236,12 +236,13 @@ function waitExplainer(cli: Cli, { isSilent, isOnce, stream }: FollowArrayOption
   };
 }
 
-function stdoutDeleted(items: readonly string[]): MusterError {
+function stdoutMissing(items: readonly string[]): MusterError {
   const names = items.slice(0, reportedFailuresMax).join(', ');
   const more = items.length > reportedFailuresMax ? ' and more' : '';
   return new MusterError('DATA_LOSS', `the stdout of ${counted(items.length, 'item')} is missing`, {
-    details: `it is no longer stored in full for ${names}${more}; the others were printed`,
-    suggestion: 'run them again, or write long output to a file, which is kept until you fetch it',
+    details: `the node is unreachable or has deleted it: ${printable(names)}${more}; the other items were printed`,
+    suggestion:
+      'start the node if it is down, or submit these items again; a file, unlike long stdout, is kept until you fetch it',
   });
 }
 

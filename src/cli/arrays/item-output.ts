@@ -1,6 +1,7 @@
 /** Prints the output of a job array's items, one item at a time. */
 import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
+import { isOutage } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { ReadAhead } from '../../client/read-ahead.ts';
 import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
@@ -60,16 +61,21 @@ export function readStdoutAhead(
   );
 }
 
-/**
- * Resolves with false if the item's stdout is no longer stored in full.
- * @param options `ahead` comes from `readStdoutAhead`.
- */
+interface Printing {
+  readonly printsErrors: boolean;
+  /** Whether to wait for an unreachable node that has a long log. */
+  readonly waitsForNode: boolean;
+  /** From `readStdoutAhead`. */
+  readonly ahead: ReadAhead;
+}
+
+/** Resolves with false if the item's stdout cannot be read in full. */
 export async function printResult(
   cli: Cli,
   client: MusterClient,
   { task, stdout, stderr }: JobArrayResultView,
   labels: Labels,
-  { printsErrors, ahead }: { readonly printsErrors: boolean; readonly ahead: ReadAhead },
+  { printsErrors, waitsForNode, ahead }: Printing,
 ): Promise<boolean> {
   // If the command could not start, print the reason, which is more informative than the sandbox's
   // own error output.
@@ -88,11 +94,14 @@ export async function printResult(
     const bytes = Buffer.from(tail, 'base64');
     const read = stream === 'stdout' ? await ahead.take(task.id) : undefined;
     // The result includes only the tail of long output, so read the log in that case.
-    const content = bytes.length >= size ? [bytes] : (read ?? logOf(client, task.id, stream));
+    // A result is reused even if the node with its stderr has been gone for long.
+    const waits = waitsForNode && (stream === 'stdout' || task.reused_from === undefined);
+    const content =
+      bytes.length >= size ? [bytes] : (read ?? logOf(client, task.id, stream, waits));
     try {
       await printOutput(output, content, labels);
     } catch (error) {
-      if (toMusterError(error).code !== 'DATA_LOSS') throw error;
+      if (toMusterError(error).code !== 'DATA_LOSS' && (waits || !isOutage(error))) throw error;
       // The end of a diagnostic is useful, whereas that of a result would pass for all of it.
       if (stream === 'stderr') await printOutput(output, [Buffer.from('…'), bytes], labels);
       else isWhole = false;
@@ -118,8 +127,10 @@ async function* logOf(
   client: MusterClient,
   id: string,
   stream: OutputStreamName,
+  waitsForNode: boolean,
 ): AsyncGenerator<Uint8Array> {
-  const body = await client.outlastOutage(() => client.readLog(id, { stream }));
+  const open = () => client.readLog(id, { stream });
+  const body = await (waitsForNode ? client.outlastOutage(open) : open());
   let readBytes = 0;
   try {
     // Without an encoding, the body yields buffers.

@@ -45,6 +45,13 @@ async function lose(line: string): Promise<void> {
   await rm(join(home, 'blobs', sha256.slice(0, 2), sha256));
 }
 
+/** Deletes a task's long log from the node. */
+async function deleteLog(taskId: string): Promise<void> {
+  const places = [join(home, 'attempts'), externalAttemptsDirectory(home)];
+  const logs = places.map((attempts) => join(attempts, 'ended', `${taskId}.1`));
+  await rm(await until('the log is retained', () => logs.find(existsSync)), { recursive: true });
+}
+
 test('fetch delivers what exists, and a retry recreates the rest', async () => {
   // Item 1 fails until the retry gives it a whole CPU.
   const script =
@@ -126,14 +133,27 @@ test('the stdout of the other items is printed if a node has deleted a long one'
   const id = await succeed('run -d --array 1-3', 'yes $MUSTER_INDEX | head -c 20000');
   await succeed(`tasks wait ${id}`);
   const { id: taskId } = JSON.parse(await succeed(`tasks show ${id}.2 --format json`));
-  const places = [join(home, 'attempts'), externalAttemptsDirectory(home)];
-  const logs = places.map((attempts) => join(attempts, 'ended', `${taskId}.1`));
-  await rm(await until('the log is retained', () => logs.find(existsSync)), { recursive: true });
+  await deleteLog(taskId);
   for (const line of [`logs ${id}`, `logs ${id} --follow`]) {
     const { code, stdout, stderr } = await muster(line);
     assert.deepEqual([code, stdout.length, stdout.includes('2')], [1, 40_000, false]);
     assert.match(stderr, new RegExp(`the stdout of 1 item is missing.*${id}\\.2\\b`, 's'));
   }
+  const last = await muster(`logs ${id}.2 --lines 9000`);
+  assert.match(last.stderr, /lines are missing: the start of this output is no longer stored/);
+  assert.equal(last.stdout, '2\n'.repeat(4096));
+});
+
+test('a result is reused only while its long stdout can be read', async () => {
+  const run = () => muster('run --no-stdin --reuse --name long', 'yes | head -c 20000');
+  const latest = async () => JSON.parse(await succeed('tasks show long --format json'));
+  await run();
+  const { id } = await latest();
+  await run();
+  assert.equal((await latest()).reused_from, id);
+  await deleteLog(id);
+  assert.equal((await run()).stdout.length, 20_000);
+  assert.equal((await latest()).reused_from, undefined);
 });
 
 test('the files of a failed item arrive, what they replace is kept, and fetch names the item', async () => {

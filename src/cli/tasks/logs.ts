@@ -149,6 +149,12 @@ async function copyTail(
     }),
     lines,
   );
+  // The controller's own part of a long log looks like a whole log of that size.
+  if (!follow && isComplete && bytes.length === taskLimits.outputTailBytesMax)
+    await client.readLog(id, query).then(
+      (whole) => whole.destroy(),
+      (error: unknown) => cli.note(`muster: lines are missing: ${toMusterError(error).message}`),
+    );
   if (!follow) return await (query.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
   if (isComplete) return await followLogs(cli, id, query);
   // Request the tail plus the newline before it, and skip to the first newline. If the task has

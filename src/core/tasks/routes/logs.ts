@@ -218,13 +218,17 @@ class RawLog {
   }
 }
 
-const tailAdvice = 'read only the end with --tail, or with tail_bytes in the API';
+const tailAdvice = 'read only the end with --lines, or with tail_bytes in the API';
 
 function missingBytes(): MusterError {
-  return new MusterError('UNAVAILABLE', 'the start of this output is not available', {
-    details: 'the controller has only its end, and the node that ran the task is unreachable',
-    suggestion: `start Muster on that node if it is down, or ${tailAdvice}`,
-  });
+  return new MusterError(
+    'UNAVAILABLE',
+    'the node that has the start of this output is unreachable',
+    {
+      details: 'the controller has only its end',
+      suggestion: `start Muster on that node if it is down, or ${tailAdvice}`,
+    },
+  );
 }
 
 function deletedBytes(): MusterError {
