@@ -11,10 +11,11 @@ import { type TestBed, useTestBed } from '../support/test-bed.ts';
 describe('job arrays', () => {
   let bed: TestBed;
   let controller: MusterNode;
+  let other: MusterNode;
 
   useTestBed(async (testBed) => {
     bed = testBed;
-    [controller] = await bed.cluster(['controller', 'other']);
+    [controller, other] = await bed.cluster(['controller', 'other']);
   });
 
   const array = async (id: string) => await controller.json<JobArrayView>('arrays', 'show', id);
@@ -84,5 +85,14 @@ describe('job arrays', () => {
       unsatisfiable.stderr,
       /(controller, other|other, controller): tags – the node has no tag none$/m,
     );
+  });
+
+  test('logs does not wait for a stopped node that has a long stdout, and names it', async () => {
+    const id = (await controller.expect('run', '--detach', '--each', '--', 'seq', '5000')).trim();
+    await controller.expect('tasks', 'wait', id);
+    await other.down();
+    const { exitCode, stdout, stderr } = await controller.muster(['logs', id]);
+    assert.deepEqual([exitCode, stdout.match(/^controller: /gm)?.length], [1, 5000]);
+    assert.match(stderr, /the stdout of 1 item is missing.* on other;/s);
   });
 });
