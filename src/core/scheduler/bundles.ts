@@ -280,8 +280,9 @@ export class Bundles {
     const bundles = [...placed.flatMap((task) => this.#bundles.get(task) ?? []), ...refilled];
     return bundles.flatMap((bundle) => {
       const [first, ...others] = bundle.tasks;
+      if (first === undefined) return [];
       // Outputs that do not fit on the controller would keep their slot until there is space.
-      if (first === undefined || first.array?.hasUnsizedOutputs()) return [];
+      if (first.array?.hasUnsizedOutputs()) return [];
       const runMs = prefetchRunMsOf(bundle);
       const prefetchRunMs = runMs === undefined || hasRival(first, bundle.node) ? undefined : runMs;
       if (bundle.prefetch && prefetchRunMs === undefined) return [];
