@@ -19,6 +19,9 @@ dist.destroy_process_group()`;
 /** The script's `#!` line names the environment's path on the host, which the sandbox does not have. */
 const torchrun = ['python', '/conda/bin/torchrun'];
 
+/** Some versions of Gloo also print a line for each connection. */
+const resultsOf = (output: string) => sortedLines(output).filter((it) => it.includes('process'));
+
 describe('PyTorch', { skip: process.getuid?.() !== 0 && 'requires root' }, () => {
   let first: MusterNode;
   let job: readonly string[];
@@ -38,17 +41,17 @@ describe('PyTorch', { skip: process.getuid?.() !== 0 && 'requires root' }, () =>
 
   test('torchrun computes the sum without any flag', async () => {
     const output = await first.expect(...job, '--', ...torchrun, 'train.py');
-    assert.deepEqual(sortedLines(output), ['[0] process 0: 3', '[1] process 1: 3']);
+    assert.deepEqual(resultsOf(output), ['[0] process 0: 3', '[1] process 1: 3']);
   });
 
   test('torchrun starts several processes on each node', async () => {
     const output = await first.expect(...job, '--processes-per-node', '2', ...torchrun, 'train.py');
     const expected = [0, 1, 2, 3].map((process) => `[${process >> 1}] process ${process}: 10`);
-    assert.deepEqual(sortedLines(output), expected);
+    assert.deepEqual(resultsOf(output), expected);
   });
 
   test('a script also works without a launcher', async () => {
     const output = await first.expect(...job, '--', 'python', 'train.py');
-    assert.deepEqual(sortedLines(output), ['[0] process 0: 3', '[1] process 1: 3']);
+    assert.deepEqual(resultsOf(output), ['[0] process 0: 3', '[1] process 1: 3']);
   });
 });
