@@ -53,7 +53,7 @@ const runTask = `muster up --detach --bind 127.0.0.1 >&2
 
 before(async () => {
   const sources = ['/etc/apt/sources.list.d/debian.sources', '/etc/apt/sources.list'];
-  await shell(`mmdebstrap --quiet --variant=apt --include=python3 bookworm base.tar \
+  await shell(`mmdebstrap --quiet --variant=apt --include=python3,libatomic1 bookworm base.tar \
     ${sources.find((path) => existsSync(path)) ?? ''}
     podman import --quiet base.tar ${base}
     rm base.tar`);
