@@ -14,7 +14,7 @@ RUN npm run build -- --no-aot linux-$(dpkg --print-architecture | sed s/amd64/x6
 
 FROM debian:bookworm-slim
 RUN apt-get update \
-  && apt-get install -y --no-install-recommends bubblewrap ca-certificates iproute2 nftables slirp4netns \
+  && apt-get install -y --no-install-recommends bubblewrap ca-certificates curl iproute2 nftables slirp4netns \
   && rm -rf /var/lib/apt/lists/* \
   && useradd --system --home-dir /var/lib/muster --create-home muster
 COPY --from=build /build/muster /usr/local/bin/muster
@@ -30,8 +30,6 @@ USER muster
 # Console and API, control links, gossip, beacons. EXPOSE has no effect with the recommended host networking.
 EXPOSE 7443/tcp 7947/tcp 7946/tcp 7946/udp 47100/udp 47101/udp
 # Checks the local daemon only, so that a worker stays healthy while its controller is unreachable.
-HEALTHCHECK --interval=30s --timeout=10s --start-period=60s CMD ["env", "BUN_BE_BUN=1", "muster", "-e", "\
-  const { get } = require('node:http'); \
-  const options = { socketPath: process.env.MUSTER_HOME + '/muster.sock', path: '/health' }; \
-  get(options, ({ statusCode }) => process.exit(statusCode === 200 ? 0 : 1));"]
+HEALTHCHECK --interval=30s --timeout=10s --start-period=60s \
+  CMD curl --fail --silent --show-error --noproxy '*' --unix-socket "$MUSTER_HOME/muster.sock" http://localhost/health
 CMD ["muster", "__daemon"]
