@@ -108,6 +108,8 @@ export interface Ceiling {
   /** The array's number of successes at that time. */
   readonly successesThen: number;
   readonly successesPerRise: number;
+  /** When an item that did not reach its end last lowered it, on the wall clock. */
+  readonly killedAt: number | undefined;
 }
 
 /** Tallies by node id. */

@@ -123,6 +123,18 @@ test('a job runs again only a limited number of times', () => {
   );
 });
 
+test('the items that have outlived a kill do not lower the ceiling further', () => {
+  const cluster = new TestCluster();
+  cluster.join('pi');
+  const [killed = '', ...others] = cluster.addArray(12);
+  const shortage = { execution_ms: 10, reason_code: 'out_of_memory' };
+  const usage = { anon_peak_bytes: 40 << 20 };
+  cluster.end(killed, 'failed', { ...shortage, usage, exit_code: 137 });
+  for (const id of others.slice(0, 3))
+    cluster.end(id, 'failed', { ...shortage, usage, exit_code: 0 });
+  assert.equal(cluster.reserved('pi'), 3000);
+});
+
 test('an array runs fewer items on a node whose disk has filled', () => {
   const cluster = new TestCluster();
   cluster.join('pi');

@@ -129,11 +129,16 @@ export function recordShortage(
   const isOtherLarger = (other: SchedulerNode) =>
     isTrustedFor(other, task.template) && isLarger(sources, resource, other, node);
   const run = sources.bundles.runOf(task);
+  const killedAt = outcome.exit_code === 0 ? run?.ceilings.get(node.id)?.killedAt : at.wallMs;
+  // Without a count of kills, a node also reports the items that have outlived a killed one. They did fit.
+  const isSurvivor = outcome.exit_code === 0 && (killedAt ?? -1) >= (task.record.assignedAt ?? 0);
   // One item that never fits must not take the array's slots one by one.
   if (run && isAlone && sources.nodeSet.values().some(isOtherLarger))
-    lowerCeiling(run, node, resource, 0);
-  else if (run && !isAlone && (isFirst || resource === 'disk'))
-    lowerCeiling(run, node, resource, Math.max(1, (run.slots.get(node)?.size ?? 1) - 1));
+    lowerCeiling(run, node, { resource, slots: 0, killedAt });
+  else if (run && !isAlone && !isSurvivor && (isFirst || resource === 'disk')) {
+    const slots = Math.max(1, (run.slots.get(node)?.size ?? 1) - 1);
+    lowerCeiling(run, node, { resource, slots, killedAt });
+  }
   if (!isAlone) return null;
   const used = peakBytes > 0 ? ` and used at least ${formatSize(peakBytes)}` : '';
   const reason =
@@ -188,13 +193,17 @@ function slotsNow(ceiling: Ceiling, { results }: ArrayRun): number {
   return slots + rises * Math.max(1, Math.floor(slots / 4));
 }
 
-function lowerCeiling(run: ArrayRun, node: SchedulerNode, resource: Shortage, to: number): void {
+function lowerCeiling(
+  run: ArrayRun,
+  node: SchedulerNode,
+  to: Pick<Ceiling, 'resource' | 'slots' | 'killedAt'>,
+): void {
   const before = run.ceilings.get(node.id);
   const slotsBefore = before ? slotsNow(before, run) : Number.POSITIVE_INFINITY;
   const backoff = before && slotsBefore > before.slots ? riseBackoffFactor : 1;
   run.ceilings.set(node.id, {
-    resource,
-    slots: Math.min(to, slotsBefore),
+    ...to,
+    slots: Math.min(to.slots, slotsBefore),
     successesThen: run.results.successes,
     successesPerRise: backoff * (before?.successesPerRise ?? riseSuccesses),
   });
