@@ -80,7 +80,7 @@ export const systemPackages = /** @type {const} */ ({
   'kubernetes-helm': 'helm',
   'kubernetes-node': 'kubelet',
   'kubernetes-server': 'kube-apiserver',
-  'libmpich-dev': 'mpicc.mpich',
+  'libmpich-dev': 'libmpich.so',
   'libnss3-tools': 'certutil',
   'libssl-dev': '/usr/include/openssl/ssl.h',
   // A crate in Debian's registry.
