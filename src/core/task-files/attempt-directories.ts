@@ -670,7 +670,13 @@ function summaryOf({ stdout, stderr, files: all, inputs }: ItemEnd): Omit<ExitSu
     count: regular.length,
     diskBytes: all.reduce((sum, file) => sum + (sizeOfSmallFile(file) ?? 0) + blockBytes, 0),
   };
-  return { stdout: tailOf(stdout), stderr: tailOf(stderr), written, files };
+  return {
+    stdout: tailOf(stdout),
+    stderr: tailOf(stderr),
+    written,
+    files,
+    unchangedInputs: inputs,
+  };
 }
 
 function notRetained(): MusterError {

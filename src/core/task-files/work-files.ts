@@ -10,7 +10,7 @@ import { createReadStream, openSync } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
-import { omissionsOf } from '../../domain/tasks/file-tree.ts';
+import { type Original, omissionsOf } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { specWithReceived } from '../../domain/tasks/received-inputs.ts';
 import type { AttemptKey } from '../../execution/ports.ts';
@@ -416,6 +416,14 @@ export class ProcessWorkFiles implements WorkFiles {
       process.channel.call('collectChanges', { ...query, work, aliases: aliasesOf(process, work) }),
     );
     return checked(workOutputs.files, found);
+  }
+
+  async compareSnapshot(key: WorkWithInputs, listed: readonly Original[]) {
+    const extractedTrees = await this.#extractedTrees(key);
+    const found = await this.#inWork(key, ({ channel }, work) =>
+      channel.call('compareSnapshot', { work, extractedTrees, listed }),
+    );
+    return checked(workOutputs.originals, found);
   }
 
   /** The trees of the synced files and the input directories. */

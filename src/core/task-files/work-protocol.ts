@@ -4,6 +4,7 @@
  * `work` is the name of a lent working directory, and a `path` or `source` is relative to it. A `descriptor`
  * is the number of an open file on the same connection; see descriptor-channel.ts.
  */
+import { Original } from '../../domain/tasks/file-tree.ts';
 import { operation, operationWithBody } from '../../lib/rpc/operations.ts';
 import { optional, Type } from '../../lib/schema.ts';
 
@@ -43,6 +44,7 @@ export const workOutputs = {
       }),
     }),
   ),
+  originals: Type.Array(Original),
   texts: Texts,
   count: Count,
   trees: Type.Array(Name, { maxItems: 1 }),
@@ -170,6 +172,10 @@ export const workProtocol = {
       extractedTrees: Type.Array(Name),
       hasEnvironment: Type.Boolean(),
     }),
+  ).returns<unknown>(),
+  /** Returns `workOutputs.originals`. */
+  compareSnapshot: operation(
+    Type.Object({ work: Name, extractedTrees: Type.Array(Name), listed: workOutputs.originals }),
   ).returns<unknown>(),
   /** Returns `workOutputs.texts`. */
   missing: operation(Type.Object({ ...search, paths: Texts })).returns<unknown>(),

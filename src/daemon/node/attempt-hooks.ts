@@ -12,6 +12,7 @@ import { healthHook } from '../../core/worker/node/hooks/health.ts';
 import { portsHook } from '../../core/worker/node/hooks/host-ports.ts';
 import { imageHook } from '../../core/worker/node/hooks/image.ts';
 import { inputsHook } from '../../core/worker/node/hooks/inputs.ts';
+import { originalsHook } from '../../core/worker/node/hooks/originals.ts';
 import { outputsHook } from '../../core/worker/node/hooks/outputs.ts';
 import { progressHook } from '../../core/worker/node/hooks/progress.ts';
 import { setupHook } from '../../core/worker/node/hooks/setup.ts';
@@ -78,6 +79,7 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     progressHook(deps),
     shortageHook(deps),
     outputsHook(deps),
+    originalsHook(deps),
     regionOutputsHook(deps),
     // After setup, so that a checkpoint never becomes part of a cached environment. After the outputs,
     // because saving it deletes replaced files, which an output may equal.

@@ -26,3 +26,6 @@ export function outputPatternsOf(spec: {
 export function isByProduct(path: string): boolean {
   return /(^|\/)(\.|__pycache__(\/|$))/.test(path);
 }
+
+/** Whether a directory has at least the access that `mkdir` gives under the umask of tasks. */
+export const isOpenDirectory = (mode: number): boolean => (mode & 0o055) === 0o055;

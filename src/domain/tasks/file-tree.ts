@@ -36,7 +36,11 @@ export const TreeMetadata = Type.Object(
         'for an archive, the times of its entries: the format of `sync.times`, in Base64',
     }),
     directories: Type.Array(
-      Type.Object({ path: FileRef.properties.path, modified_at_ms: ModifiedAt }),
+      Type.Object({
+        path: FileRef.properties.path,
+        modified_at_ms: ModifiedAt,
+        mode: Type.Optional(Type.Integer({ minimum: 0, maximum: 0o777 })),
+      }),
       listed,
     ),
     links: Type.Array(Link, listed),
@@ -45,6 +49,14 @@ export const TreeMetadata = Type.Object(
       description:
         'marks the outputs that equal an input of the task: a Base64 bitmap, lowest bit first, over the files or the entries of the archive',
     }),
+    originals: Type.String({
+      maxLength: taskLimits.originalsBytesMax,
+      description:
+        'the inputs that the task changed or removed, as they were sent: a zlib-compressed JSON list in Base64, or empty',
+    }),
+    omits_ignored: Type.Boolean({
+      description: 'the task got a synced directory without the files that Git ignores',
+    }),
     omitted: Type.String({
       maxLength: omittedLengthMax,
       description: 'the entries that were not stored, and why',
@@ -52,6 +64,17 @@ export const TreeMetadata = Type.Object(
   }),
 );
 export type TreeMetadata = Static<typeof TreeMetadata>;
+
+/** An input that a task has changed or removed, as it was sent. See originals.ts. */
+export const Original = Type.Object({
+  path: Type.String(),
+  /** See `fingerprintOf`. */
+  fingerprint: Type.String(),
+  mode: Type.Integer(),
+  /** `displaced` means that an entry of another type is now at this path, or at one of its parents. */
+  fate: Type.Union([Type.Literal('changed'), Type.Literal('removed'), Type.Literal('displaced')]),
+});
+export type Original = Static<typeof Original>;
 
 /** An entry of a result or a checkpoint, together with its metadata. */
 export type StoredEntry = TreeEntry & OutputFile & Pick<TreeMetadata, 'packed_times'>;
@@ -78,9 +101,8 @@ export function entriesOf(
 ): readonly StoredEntry[] {
   const { times = [], packed_times, directories = [], links = [] } = metadata;
   return [
-    ...directories.map(({ path, modified_at_ms }) => ({
-      path,
-      modified_at_ms,
+    ...directories.map((directory) => ({
+      ...directory,
       ...noContent,
       directory: true,
     })),

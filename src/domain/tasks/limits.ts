@@ -133,6 +133,11 @@ export const taskLimits = {
    */
   outputListBytesMax: 448 << 10,
   /**
+   * The compressed list of the inputs that a task has changed or removed, which holds about 15,000 files. A
+   * task with more fails, and its files stay on its node.
+   */
+  originalsBytesMax: 320 << 10,
+  /**
    * Output files per task. If there are more, none is stored and the task fails with that reason.
    */
   outputFilesMax: 100_000,

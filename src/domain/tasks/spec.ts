@@ -553,6 +553,10 @@ export const RequestedSpec = Type.Object(
         description:
           'a directory tree to extract into the working directory; an input with the same path takes precedence',
       }),
+      implicit_sync: Type.Boolean({
+        description:
+          '`sync` is the project that the command line has chosen, which includes data that Git ignores',
+      }),
       packages: Type.Object(
         optional({
           names: Type.Array(text(200, 'NAME or conda:NAME from conda-forge, or pip:NAME'), {

@@ -4,7 +4,7 @@
  */
 import { lstat } from 'node:fs/promises';
 import { join } from 'node:path/posix';
-import { isByProduct } from '../../../domain/tasks/changed-files.ts';
+import { isByProduct, isOpenDirectory } from '../../../domain/tasks/changed-files.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { localPath } from '../../../lib/byte-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -34,7 +34,8 @@ export async function collectChanges(
   let visited = 0;
   for (const directory of directories) {
     const local = localPath(tree.root, directory);
-    if ((await lstat(local)).size > taskLimits.outputDirectoryBytesMax) throw tooManyFiles();
+    const { size, mode } = await lstat(local);
+    if (size > taskLimits.outputDirectoryBytesMax) throw tooManyFiles();
     const before = visited;
     for await (const { name, isDirectory, isLink } of listEntries(local)) {
       if (++visited > visitedMax) throw tooManyFiles();
@@ -44,7 +45,9 @@ export async function collectChanges(
       else if (name !== '' && isPlaced(path)) continue;
       else await add(path, isLink ? await linkAt(tree, path) : {});
     }
-    if (visited === before && directory !== '' && !isPlaced(directory))
+    // Its files imply a directory, but not that it is private.
+    const isImplied = visited > before && isOpenDirectory(mode);
+    if (!isImplied && directory !== '' && !isPlaced(directory))
       await add(directory, { directory: true });
   }
   return found;

@@ -1,6 +1,6 @@
 /** The operations of an account's file process. */
 
-import { lstatSync } from 'node:fs';
+import { existsSync, lstatSync } from 'node:fs';
 import { MusterError } from '../../../lib/errors.ts';
 import { type Descriptors } from '../../../lib/rpc/descriptor-channel.ts';
 import { type Dispatch, dispatchTo } from '../../../lib/rpc/operations.ts';
@@ -10,6 +10,7 @@ import { isTreeOfKind, syncTimeOf } from '../model/trees.ts';
 import { workProtocol } from '../work-protocol.ts';
 import { collectChanges } from './collect-changes.ts';
 import { collectFiles, collectTree, missingOutputs } from './collect-files.ts';
+import { compareSnapshot } from './compare-snapshot.ts';
 import { environmentRoots, findEnvironment, SetupWatch } from './environments.ts';
 import { extractArchive } from './extract-archive.ts';
 import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
@@ -158,6 +159,13 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
         isRewritten(directory, extractedTrees, file.source) ? { ...file, isUnchanged: true } : file,
       );
     },
+    compareSnapshot: ({ work, extractedTrees, listed }) =>
+      compareSnapshot(
+        lent(work),
+        // After a reboot, a tree is gone. Its files then count as never sent, which loses nothing.
+        extractedTrees.map((tree) => `${cache.root}${tree}/files/`).filter((it) => existsSync(it)),
+        listed,
+      ),
     missing: ({ work, aliases, globs, paths }) =>
       missingOutputs({ root: lent(work), aliases }, globs, paths),
     async explain({ work, ...failed }) {

@@ -23,10 +23,11 @@ export function isUnchangedSyncedFile(
   syncRoot: string,
   createdAt: number,
 ): boolean {
-  const { mtimeMs = Infinity, size } = statIn(work, path) ?? {};
+  const { mtimeMs = Infinity, size, mode } = statIn(work, path) ?? {};
   if (!fs.existsSync(syncRoot)) return hasSyncTime(mtimeMs) || mtimeMs <= createdAt * 1000;
   // Programs such as gzip give a new file the time of a synced one.
-  if (hasSyncTime(mtimeMs) && statIn(syncRoot, path)?.size === size) return true;
+  const synced = hasSyncTime(mtimeMs) ? statIn(syncRoot, path) : undefined;
+  if (synced && synced.size === size && synced.mode === mode) return true;
   return isAsInTree(work, path, syncRoot);
 }
 
@@ -39,7 +40,7 @@ export function isRewrittenAsInTree(work: string, path: string, tree: string): b
   if (!cached?.isFile() || cached.size > comparedBytesMax) return false;
   const found = statIn(work, path);
   if (!found?.isFile() || found.size !== cached.size) return false;
-  if ((found.mode & 0o500) !== (cached.mode & 0o500)) return false;
+  if (found.mode !== cached.mode) return false;
   return fs.readFileSync(localPath(work, path)).equals(fs.readFileSync(localPath(tree, path)));
 }
 
@@ -51,6 +52,7 @@ export function isAsInTree(work: string, path: string, tree: string): boolean {
   if (cached.isDirectory()) return found.isDirectory();
   const targetIn = (root: string) => fs.readlinkSync(localPath(root, path), 'latin1');
   if (cached.isSymbolicLink()) return found.isSymbolicLink() && targetIn(work) === targetIn(tree);
+  if (cached.mode !== found.mode) return false;
   return cached.size === found.size && wholeMs(cached.mtimeMs) === wholeMs(found.mtimeMs);
 }
 

@@ -46,6 +46,8 @@ export interface ExitSummary {
   readonly written: WrittenFiles;
   /** The files of `written`, and the new directories, if the attempt has no directory. */
   readonly files?: readonly SmallFile[];
+  /** With `files`: the paths of the inputs that are still as they were placed. */
+  readonly unchangedInputs?: readonly string[];
   /** See `reclaimSpace`. */
   readonly hasRoom: boolean;
 }

@@ -3,6 +3,7 @@
 import type { Readable } from 'node:stream';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import type { FileState } from '../../../domain/tasks/checkpoint.ts';
+import type { Original } from '../../../domain/tasks/file-tree.ts';
 import { type Link } from '../../../domain/tasks/file-tree.ts';
 import type { PackedInput } from '../../../domain/tasks/received-inputs.ts';
 import type { AttemptKey } from '../../../execution/ports.ts';
@@ -223,6 +224,11 @@ export interface WorkFiles {
     work: WorkWithInputs,
     skipped: readonly string[],
   ): Promise<readonly ProducedFile[]>;
+  /**
+   * The entries of the synced files and the input directories that the task has changed or removed.
+   * @param listed The listed inputs. The result has all of them, as `changed` if they still exist.
+   */
+  compareSnapshot(work: WorkWithInputs, listed: readonly Original[]): Promise<readonly Original[]>;
   /**
    * A message for each glob that none of the paths matches, such as `no output file matches
    * resluts/*; found results`.

@@ -37,6 +37,7 @@ export interface AttemptReport {
   readonly written: WrittenFiles;
   /** See `ExitSummary.files`. */
   readonly files?: readonly SmallFile[];
+  readonly unchangedInputs?: readonly string[];
   /** Whether the node's disk had enough free space after the exit. */
   readonly hasRoom: boolean;
 }
@@ -55,7 +56,7 @@ export async function readReport(
 ): Promise<AttemptReport> {
   const { assignment, directory, exit, isUnfinished } = attempt;
   let readError: string | undefined;
-  const { stdout, stderr, written, files, hasRoom } = await directories
+  const { stdout, stderr, written, files, unchangedInputs, hasRoom } = await directories
     .summarize(directory)
     .catch((error: unknown): ExitSummary => {
       readError = `the output could not be read: ${toMusterError(error).message}`;
@@ -89,6 +90,7 @@ export async function readReport(
     keepsWork: false,
     written,
     ...(files && { files }),
+    ...(unchangedInputs && { unchangedInputs }),
     hasRoom,
     outcome: {
       exit_code: exit.exitCode,

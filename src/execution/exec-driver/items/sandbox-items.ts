@@ -232,9 +232,16 @@ function readResult(
     (index) => items.heldPath(directory, index),
     inputs,
   );
-  const unchanged = inputs.filter(({ path, base64, sizeBytes }) =>
+  const unchanged = inputs.filter(({ path, base64, sizeBytes, mode, modifiedAt }) =>
     sizeBytes === undefined
-      ? files.some((it) => it.path === path && it.base64 === base64 && it.sizeBytes === undefined)
+      ? files.some(
+          (it) =>
+            it.path === path &&
+            it.base64 === base64 &&
+            it.sizeBytes === undefined &&
+            (base64 === undefined ||
+              (it.mode === mode && it.modifiedAt === (modifiedAt ?? it.modifiedAt))),
+        )
       : work.some((it) => it.path === path && versionOf(it.stats) === versions?.get(path)),
   );
   return {

@@ -2,6 +2,7 @@
 
 import { buffer } from 'node:stream/consumers';
 import type { Assignment } from '../../../../domain/tasks/assignment.ts';
+import { isOpenDirectory } from '../../../../domain/tasks/changed-files.ts';
 import {
   isRegularFile,
   omissionsOf,
@@ -205,7 +206,11 @@ function listedMetadata(
 ): TreeMetadata {
   const directories = entries
     .filter(({ directory }) => directory)
-    .map((entry) => ({ path: entry.path, modified_at_ms: timeOf(entry) }));
+    .map((entry) => ({
+      path: entry.path,
+      modified_at_ms: timeOf(entry),
+      ...(!isOpenDirectory(entry.mode) && { mode: entry.mode }),
+    }));
   const links = entries.flatMap(({ path, link }) => (link ? { path, target: link } : []));
   return {
     times: entries.filter(isRegularFile).map(timeOf),

@@ -2,7 +2,7 @@
 
 import { posix } from 'node:path';
 import type { Assignment } from '../../../../domain/tasks/assignment.ts';
-import { isByProduct } from '../../../../domain/tasks/changed-files.ts';
+import { isByProduct, isOpenDirectory } from '../../../../domain/tasks/changed-files.ts';
 import { isRegularFile } from '../../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
@@ -11,6 +11,7 @@ import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import { keepsState } from '../../../../domain/tasks/storage-spec.ts';
 import { type SmallFile, sizeOfSmallFile } from '../../../../execution/model/small-files.ts';
 import { toMusterError } from '../../../../lib/errors.ts';
+import { isWindows } from '../../../../lib/operating-system.ts';
 import { formatSize } from '../../../../lib/size.ts';
 import type { ProducedFile, WorkFiles } from '../../../task-files/ports/work-files.ts';
 import type { AttemptReport } from '../attempt-report.ts';
@@ -68,13 +69,9 @@ export async function findChanges(
   }
 }
 
-async function changedFiles(
-  workFiles: WorkFiles,
-  assignment: Assignment,
-  spec: TaskSpec,
-  report: Exited,
-): Promise<readonly FoundFile[]> {
-  const skipped = [
+/** The paths in the working directory that other features fill or store. */
+export function foreignPathsOf(spec: TaskSpec): readonly string[] {
+  return [
     ...[...mountTargetsOf(spec), ...(spec.files ?? []).map(({ target }) => target)].map((target) =>
       posix.relative('/work', target),
     ),
@@ -82,11 +79,21 @@ async function changedFiles(
     ...(spec.memory_outputs ?? []),
     ...(spec.checkpoint ? [spec.checkpoint.path] : []),
   ];
+}
+
+async function changedFiles(
+  workFiles: WorkFiles,
+  assignment: Assignment,
+  spec: TaskSpec,
+  report: Exited,
+): Promise<readonly FoundFile[]> {
+  const skipped = foreignPathsOf(spec);
   if (report.files) {
     const paths = [...report.files, ...(spec.inputs ?? [])].map(({ path }) => path);
     const isLeaf = (path: string) => !paths.some((other) => other.startsWith(`${path}/`));
     return report.files
-      .filter(({ path }) => isLeaf(path) && !isByProduct(path) && !skipped.includes(path))
+      .filter(({ path, mode }) => isLeaf(path) || !isOpenDirectory(mode))
+      .filter(({ path }) => !isByProduct(path) && !skipped.includes(path))
       .map(foundOf);
   }
   const isInput = inputTest(spec, report);
@@ -111,7 +118,8 @@ function inputTest(spec: TaskSpec, { written }: Exited): (file: ProducedFile) =>
     const hasOwnTime = hasNewTimes
       ? !rewritten.has(file.path)
       : input.modified_at_ms === file.modifiedAt;
-    const hasOwnMode = (((input.mode ?? 0o644) ^ file.mode) & 0o100) === 0;
+    const comparedBits = isWindows ? 0o100 : 0o777;
+    const hasOwnMode = (((input.mode ?? 0o644) ^ file.mode) & comparedBits) === 0;
     return input.size_bytes === file.sizeBytes && hasOwnTime && hasOwnMode;
   };
 }

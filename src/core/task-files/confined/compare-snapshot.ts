@@ -1,0 +1,92 @@
+/**
+ * Finds the entries of a task's snapshot that the task has changed or removed, inside the confined process.
+ * The comparison follows no symbolic link.
+ */
+import { createHash } from 'node:crypto';
+import * as fs from 'node:fs';
+import type { Original } from '../../../domain/tasks/file-tree.ts';
+import { fingerprintOf } from '../../../domain/tasks/originals.ts';
+import { localPath, textOfName } from '../../../lib/byte-names.ts';
+import { descriptor } from '../../../lib/linux/mount-api.ts';
+import { chunksOf, isInside } from './file-content.ts';
+import { bytePath, isUnchangedSyncedFile, walk } from './trees.ts';
+
+type Fate = Original['fate'];
+type Kind = 'file' | 'directory' | 'link';
+
+/**
+ * See `WorkFiles.compareSnapshot`.
+ * @param trees The roots of the trees from which `work` was filled. Each ends with a slash.
+ */
+export async function compareSnapshot(
+  work: string,
+  trees: readonly string[],
+  listed: readonly Original[],
+): Promise<readonly Original[]> {
+  const absenceOf = absenceTest(work);
+  const originals = new Map<string, Original>();
+  for (const original of listed) {
+    const { path, fingerprint } = original;
+    const kind = fingerprint === '/' ? 'directory' : fingerprint.startsWith('>') ? 'link' : 'file';
+    originals.set(path, { ...original, fate: absenceOf(path, kind) ?? 'changed' });
+  }
+  for (const tree of trees)
+    await walk(tree, async ({ path: bytes, stats }) => {
+      const path = /[\\\x80-\xff]/.test(bytes) ? textOfName(Buffer.from(bytes, 'latin1')) : bytes;
+      if (originals.has(path)) return true;
+      if (
+        !stats.isDirectory() &&
+        !hasLostParent(path) &&
+        isUnchangedSyncedFile(work, path, tree, 0)
+      )
+        return true;
+      const fate = absenceOf(path, kindOf(stats)) ?? 'changed';
+      if (fate === 'changed' && stats.isDirectory()) return true;
+      const fingerprint = await fingerprintAt(bytePath(tree, bytes), stats);
+      originals.set(path, { path, fingerprint, mode: stats.mode & 0o777, fate });
+      return true;
+    });
+  return [...originals.values()];
+
+  function hasLostParent(path: string): boolean {
+    const end = path.lastIndexOf('/');
+    return end > 0 && absenceOf(path.slice(0, end), 'directory') !== undefined;
+  }
+}
+
+const kindOf = (stats: fs.Stats): Kind =>
+  stats.isDirectory() ? 'directory' : stats.isSymbolicLink() ? 'link' : 'file';
+
+/** Returns a function that finds why the working directory lacks an entry, or returns undefined. */
+function absenceTest(work: string): (path: string, kind: Kind) => Fate | undefined {
+  const directories = new Map<string, Fate | undefined>();
+  function examine(path: string, kind: Kind): Fate | undefined {
+    const end = path.lastIndexOf('/');
+    const inherited = end > 0 ? absenceOf(path.slice(0, end), 'directory') : undefined;
+    if (inherited !== undefined || !isInside(path)) return inherited;
+    try {
+      const found = fs.lstatSync(localPath(work, path), { throwIfNoEntry: false });
+      if (found === undefined) return 'removed';
+      return kindOf(found) === kind ? undefined : 'displaced';
+    } catch {
+      // An entry in an unreadable directory may still exist.
+      return undefined;
+    }
+  }
+  function absenceOf(path: string, kind: Kind): Fate | undefined {
+    if (kind !== 'directory') return examine(path, kind);
+    if (!directories.has(path)) directories.set(path, examine(path, kind));
+    return directories.get(path);
+  }
+  return absenceOf;
+}
+
+async function fingerprintAt(path: Buffer, stats: fs.Stats): Promise<string> {
+  if (stats.isDirectory()) return fingerprintOf({ directory: true });
+  if (stats.isSymbolicLink())
+    return fingerprintOf({ link: textOfName(fs.readlinkSync(path, 'buffer')) });
+  const hash = createHash('sha256');
+  using file = descriptor(fs.openSync(path, 'r'));
+  for await (const chunk of chunksOf(file.fd, 0, stats.size)) hash.update(chunk);
+  return fingerprintOf({ sha256: hash.digest('hex') });
+}
