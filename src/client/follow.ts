@@ -39,6 +39,8 @@ export interface FollowOptions extends ReconnectOptions {
   readonly since?: Date;
   /** False ends after the existing output. */
   readonly follow?: boolean;
+  /** False leaves a stdout that has been read to its end unfetched. */
+  readonly confirms?: boolean;
   /** Starts at these byte offsets of an attempt. */
   readonly from?: { readonly attempt: number } & Readonly<Record<OutputStreamName, number>>;
 }

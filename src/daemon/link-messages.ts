@@ -70,6 +70,8 @@ const acceptedFromUntrusted: ReadonlySet<MessageType> = new Set([
   ...(['region_access_request', 'auth_request', 'sleep_request', 'gateway_status'] as const),
   // It affects only the removal of that node.
   'persistent_regions',
+  // The response covers only the attempts of that node.
+  'only_copies_request',
   // The controller ignores the versions that an untrusted node offers.
   ...(['package_lock_request', 'package_lock_offer'] as const),
 ]);

@@ -176,6 +176,13 @@ def _confirm(api: Api, task_id: str, positions: list[int]) -> None:
             api.json("POST", "/files/fetched", {"tasks": [{"id": task_id, "outputs": positions}]})
 
 
+def confirm_stdout(api: Api, task_id: str, read_bytes: int) -> None:
+    """Reports how much of stdout has been read. The record of a task contains the first 8 KiB anyway."""
+    if read_bytes > 8 << 10:
+        with contextlib.suppress(MusterError):
+            api.json("POST", "/files/fetched", {"tasks": [{"id": task_id, "outputs": [], "stdout_bytes": read_bytes}]})
+
+
 def _set_time(path: Path, time_ms: int | None) -> None:
     if time_ms is not None:
         os.utime(path, ns=(time_ms * 10**6, time_ms * 10**6))
@@ -205,8 +212,15 @@ def read(api: Api, task: Mapping[str, Any], path: str) -> bytes:
     wanted = _resolve_links(task, str(PurePosixPath(path)))
     for entry in _outputs(api, task, wanted.__eq__, None):
         if entry.path == wanted and entry.content is not None:
-            return entry.content.read()
+            content = entry.content.read()
+            # One file of an archive confirms nothing, because the others have not been read.
+            _confirm(api, task["id"], [at for at, it in enumerate(task["outputs"]) if _is_file_at(it, wanted)])
+            return content
     raise MusterError("NOT_FOUND", f"task {task['id']} has no output {path}", None, "list it in `outputs`")
+
+
+def _is_file_at(output: Mapping[str, Any], path: str) -> bool:
+    return "packed_files" not in output and _unescape(output["path"]) == path
 
 
 def _resolve_links(task: Mapping[str, Any], path: str) -> str:

@@ -97,8 +97,10 @@ class Task:
         return str(self._api.json("GET", self._path("why"))["summary"])
 
     def stdout(self) -> bytes:
-        """Returns everything written to standard output so far."""
-        return self._log("stdout")
+        """Returns everything written to standard output so far. If that is all of it, it counts as fetched."""
+        content = self._log("stdout")
+        _files.confirm_stdout(self._api, self.id, len(content))
+        return content
 
     def stderr(self) -> bytes:
         """Returns everything written to standard error so far."""
@@ -106,14 +108,19 @@ class Task:
 
     def logs(self, stream: Literal["stdout", "stderr", "both"] = "both") -> Iterator[bytes]:
         """Yields the output as it is written, until the task has ended. It resumes after a lost connection."""
+        stdout_bytes: dict[int, int] = {}
         for message in self._api.follow(self._path("logs"), {"follow": True, "stream": stream}, None):
             kind, data = message.get("event"), json.loads(message.get("data") or "{}")
             if kind == "log":
-                yield base64.b64decode(data["base64"]) if "base64" in data else data["text"].encode()
+                chunk = base64.b64decode(data["base64"]) if "base64" in data else data["text"].encode()
+                yield chunk
+                if data["stream"] == "stdout":
+                    stdout_bytes[data["attempt"]] = stdout_bytes.get(data["attempt"], 0) + len(chunk)
             elif kind == "failure":
                 raise MusterError.from_json(data)
             elif kind == "end":
                 self.info = data
+                _files.confirm_stdout(self._api, self.id, stdout_bytes.get(data["attempt"], 0))
                 return
 
     def exec(
@@ -146,7 +153,7 @@ class Task:
         return CompletedProcess(words, code, bytes(output[1]), bytes(output[2]))
 
     def read_output(self, path: str) -> bytes:
-        """Waits for the task to end, and returns the content of one output file."""
+        """Waits for the task to end, and returns the content of one output file, which then counts as fetched."""
         return _files.read(self._api, self._ended(), path)
 
     def download(self, directory: LocalPath = ".", patterns: Optional[Sequence[str]] = None) -> list[Path]:

@@ -29,9 +29,14 @@ export function TaskFiles({ task }: { readonly task: TaskView }) {
       {checkpoint ? <CheckpointFiles taskId={id} savedAt={checkpoint.saved_at} /> : null}
       {areOutputsMissing ||
       task.undeclared_files ||
+      task.only_on_node?.files ||
       isRunning ||
       (checkpoint?.problem && task.ended_at !== null) ? (
-        <RetainedFiles taskId={id} isRunning={isRunning} />
+        <RetainedFiles
+          taskId={id}
+          isRunning={isRunning}
+          isOnlyCopy={task.only_on_node?.files === true}
+        />
       ) : null}
     </section>
   );
@@ -61,9 +66,11 @@ function CheckpointFiles({
 function RetainedFiles({
   taskId,
   isRunning,
+  isOnlyCopy,
 }: {
   readonly taskId: string;
   readonly isRunning: boolean;
+  readonly isOnlyCopy: boolean;
 }) {
   const load = (signal: AbortSignal) =>
     request('GET /tasks/:id/retained-files', { id: taskId }, { signal });
@@ -76,7 +83,7 @@ function RetainedFiles({
       <p>
         {isRunning
           ? `The task has ${plural(total, 'file')} on ${sanitise(node)}, which may be incomplete:`
-          : `${sanitise(node)} retains ${plural(total, 'file')} from this task for up to one day:`}{' '}
+          : `${sanitise(node)} retains ${plural(total, 'file')} from this task ${isOnlyCopy ? 'that could not be stored' : 'for up to one day'}:`}{' '}
         <a download="" href={withProof(`${base}*?archive=true`)}>
           <Download aria-hidden="true" /> Download all
         </a>

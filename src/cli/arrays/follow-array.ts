@@ -1,6 +1,8 @@
 /** Follows a job array: prints each task's output as it ends, and fetches its files. */
 import { setTimeout as delay } from 'node:timers/promises';
+import { stdoutReports } from '../../client/consumed-stdout.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import type { FetchedFiles } from '../../core/tasks/api/files.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { resultsMax } from '../../core/tasks/arrays/limits.ts';
@@ -105,7 +107,7 @@ export async function readArray(
         await bar.count.end();
         await receiver.add(result, array);
       }
-      await files?.confirm();
+      await receiver.confirm();
       if (results.length === 0) await explainer.explain(array, bar.count);
       const ended = array.done + array.failed + array.cancelled;
       bar.count.add(ended - bar.shown);
@@ -168,6 +170,7 @@ function resultReceiver(
   let noticesLeft = reportedFailuresMax;
   let stdout = readStdoutAhead(client, []);
   const incomplete: string[] = [];
+  const printed: FetchedFiles[] = [];
   return {
     expect(results: readonly JobArrayResultView[]): void {
       if (!isSilent) stdout = readStdoutAhead(client, results);
@@ -182,12 +185,19 @@ function resultReceiver(
       const isRepeated = repeated.has(result, labels);
       await skipped?.printBefore(task.index ?? 0);
       const printing = { printsErrors: !isRepeated, waitsForNode: !isOnce, ahead: stdout };
-      if (!isSilent && !(await printResult(cli, client, result, labels, printing)))
+      if (!isSilent && (await printResult(cli, client, result, labels, printing)))
+        printed.push(...stdoutReports(task.id, result.stdout.size_bytes));
+      else if (!isSilent)
         incomplete.push(`${array.id}.${task.index} on ${task.node ?? 'a removed node'}`);
       await files?.add(result, array, signal);
       onResult?.(task);
       if (namesFailure(task, array, isRepeated) && noticesLeft-- > 0)
         await cli.note(failureNotice(result));
+    },
+    /** Reports the results of one page as fetched. If the report is lost, the cluster keeps them longer. */
+    async confirm(): Promise<void> {
+      await files?.confirm();
+      if (printed.length > 0) await client.confirmFetched(printed.splice(0)).catch(() => {});
     },
     async end(): Promise<void> {
       await skipped?.printBefore(Infinity);
@@ -209,11 +219,12 @@ function namesFailure(task: TaskView, array: JobArrayView, isRepeated: boolean):
 }
 
 /**
- * Prints once why none of the array's tasks is running, as `run` does for one task, and once why it is
- * paused. A terminal also shows what the nodes are preparing.
+ * Prints once why none of the array's tasks is running, as `run` does for one task, and each reason for a
+ * pause. A terminal also shows what the nodes are preparing.
  */
 function waitExplainer(cli: Cli, { isSilent, isOnce, stream }: FollowArrayOptions) {
   const isDue = { waiting: !isSilent && !isOnce, paused: true, starved: !isOnce };
+  const pauseReasons = new Set<string>();
   let preparation: string | null = null;
   return {
     timeoutMs: () =>
@@ -228,7 +239,10 @@ function waitExplainer(cli: Cli, { isSilent, isOnce, stream }: FollowArrayOption
         printStatus(cli, `muster: ${preparation}`);
       }
       const cause = isPaused ? 'paused' : isStarved(array) ? 'starved' : 'waiting';
-      if (!isDue[cause] || state !== 'queued' || reason === null) return;
+      if (state !== 'queued' || reason === null) return;
+      // The controller may learn only later what holds the space.
+      if (isPaused ? pauseReasons.has(reason) : !isDue[cause]) return;
+      if (isPaused) pauseReasons.add(reason);
       isDue[cause] = false;
       await bar.end();
       await cli.note(`muster: ${isPaused ? '' : 'waiting: '}${printable(reason)}`);
@@ -240,9 +254,8 @@ function stdoutMissing(items: readonly string[]): MusterError {
   const names = items.slice(0, reportedFailuresMax).join(', ');
   const more = items.length > reportedFailuresMax ? ' and more' : '';
   return new MusterError('DATA_LOSS', `the stdout of ${counted(items.length, 'item')} is missing`, {
-    details: `the node is unreachable or has deleted it: ${printable(names)}${more}; the other items were printed`,
-    suggestion:
-      'start the node if it is down, or submit these items again; a file, unlike long stdout, is kept until you fetch it',
+    details: `it was evicted after an earlier read, or is on an unreachable node: ${printable(names)}${more}; the other items were printed`,
+    suggestion: 'start the node if it is down, or submit these items again',
   });
 }
 

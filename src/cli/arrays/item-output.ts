@@ -56,7 +56,7 @@ export function readStdoutAhead(
     long.map(({ task, stdout }) => ({
       key: task.id,
       sizeBytes: stdout.size_bytes,
-      open: () => client.readLog(task.id, { stream: 'stdout' }),
+      open: () => client.readLog(task.id, { stream: 'stdout', confirms: false }),
     })),
   );
 }
@@ -129,7 +129,7 @@ async function* logOf(
   stream: OutputStreamName,
   waitsForNode: boolean,
 ): AsyncGenerator<Uint8Array> {
-  const open = () => client.readLog(id, { stream });
+  const open = () => client.readLog(id, { stream, confirms: false });
   const body = await (waitsForNode ? client.outlastOutage(open) : open());
   let readBytes = 0;
   try {
@@ -140,7 +140,11 @@ async function* logOf(
     }
   } catch (error) {
     if (body.errored === null) throw error;
-    for await (const event of client.followLog(id, { stream, retryTimeoutMs: Infinity })) {
+    for await (const event of client.followLog(id, {
+      stream,
+      retryTimeoutMs: Infinity,
+      confirms: false,
+    })) {
       if (event.type !== 'log') continue;
       if (event.offset > readBytes) throw new MusterError('DATA_LOSS', 'the output has a gap');
       const bytes = event.bytes.subarray(readBytes - event.offset);

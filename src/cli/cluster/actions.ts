@@ -261,6 +261,13 @@ function controllersText({
   return `${online} of ${total} online, leader ${node.name}; ${outlook}`;
 }
 
+function onlyCopiesText({ only_copies: copies = [] }: StatusView): string {
+  const [first] = copies;
+  if (first === undefined) return 'none';
+  const places = copies.map(({ node, tasks }) => `${counted(tasks, 'task')} only on ${node}`);
+  return `${places.join(', ')}; see: ${commandName()} show ${first.task_id}`;
+}
+
 interface StatusRow extends StatusView {
   /** Null if they could not be read. */
   readonly problems: readonly Pick<Problem, 'text' | 'remedy'>[] | null;
@@ -358,6 +365,13 @@ const statusView: View<StatusRow> = {
           : `per-user quota ${formatSize(files.account_bytes_max)}`),
       tone: ({ files }) =>
         files.is_disk_low ? 'danger' : files.bytes > 0.9 * files.bytes_max ? 'warning' : 'plain',
+    },
+    {
+      key: 'only_copies',
+      title: 'unstored results',
+      value: ({ only_copies: copies = [] }) => copies.reduce((sum, { tasks }) => sum + tasks, 0),
+      text: onlyCopiesText,
+      tone: ({ only_copies: copies }) => (copies?.length ? 'warning' : 'plain'),
     },
     {
       key: 'footprint',

@@ -15,6 +15,8 @@ import type { Cli } from '../cli.ts';
 import { RepeatedOutput } from './repeated-output.ts';
 
 export interface AttemptOutput {
+  /** Whether `write` discards the output, and `finish` reads it again. */
+  readonly isDeferred?: boolean;
   write(attempt: number, chunk: Uint8Array): Promise<void>;
   /** Call this when the task has ended. Resolves with false if the output mixes attempts. */
   finish(end: TaskView): Promise<boolean>;
@@ -52,6 +54,7 @@ function deduplicated(cli: Cli): AttemptOutput {
 
 function deferred(cli: Cli, client: MusterClient): AttemptOutput {
   return {
+    isDeferred: true,
     write: async () => {},
     async finish({ id, stdout_bytes: sizeBytes }) {
       if (sizeBytes === 0) return true;

@@ -175,6 +175,10 @@ export const taskView = viewOf<TaskView>('id', {
     }),
   ),
   undeclared_files: { value: ({ undeclared_files: files }) => files?.count ?? null },
+  only_on_node: {
+    title: 'only on its node',
+    value: ({ only_on_node: parts }) => (parts ? Object.keys(parts).join(', ') : null),
+  },
   request_id: { title: 'request' },
   trace_id: { title: 'trace' },
   image: {},

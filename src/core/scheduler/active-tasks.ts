@@ -531,9 +531,7 @@ export class ActiveTasks {
     // remove the output from the task to save memory. A service keeps the output, because its
     // status shows the last line.
     if (outcome && !isTerminal(record.state) && record.spec.lifetime !== 'service') {
-      // The receipt covers the outputs, so its signature would not be valid without them.
-      const { outputs: _outputs, receipt: _receipt, ...summary } = withoutTails(outcome);
-      record.outcome = summary;
+      record.outcome = summaryOf(outcome);
     }
     if (record.outcome && record.spec.verify !== undefined && !verdict?.isVerified)
       record.outcome = withoutResult(record.outcome, verdict);
@@ -562,8 +560,7 @@ export class ActiveTasks {
       if (record.outcome) {
         const { held: _held, ...whole } = record.outcome;
         // For a task that will be retried, keep only a summary. The attempt history has the output.
-        const { outputs: _outputs, receipt: _receipt, ...summary } = withoutTails(whole);
-        record.outcome = isTerminal(next.state) ? whole : summary;
+        record.outcome = isTerminal(next.state) ? whole : summaryOf(whole);
       }
       if (next.state === 'pending') {
         record.reason = next.reason;
@@ -635,9 +632,16 @@ export class ActiveTasks {
   }
 }
 
+/** Removes the results of an attempt that another will replace, and the receipt, which covers them. */
+function summaryOf(outcome: AttemptOutcome): AttemptOutcome {
+  const { outputs: _outputs, only_on_node: _onNode, receipt: _receipt, ...summary } = outcome;
+  return withoutTails(summary);
+}
+
 /** Removes the files and the standard output that no other node has confirmed. */
 function withoutResult(outcome: AttemptOutcome, verdict: Verdict | undefined): AttemptOutcome {
-  const { outputs: _outputs, stdout: _stdout, receipt: _receipt, lacks_outputs, ...rest } = outcome;
+  const { outputs: _outputs, stdout: _stdout, receipt: _receipt, ...unverified } = outcome;
+  const { only_on_node: _onNode, lacks_outputs, ...rest } = unverified;
   // Keep `lacks_outputs` if the nodes agree that the outputs are missing, so that the user can fetch
   // the retained files.
   const isAgreed = verdict !== undefined && verdict.state === undefined;

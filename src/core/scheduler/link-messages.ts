@@ -25,6 +25,8 @@ export const interruptionLengthMax = 512;
 /** The feature of the nodes that wait at the start barrier, and use the `step_key` of its response. */
 export const stepKeyFeature = 'step_key';
 
+const AttemptRefs = Type.Array(Type.Object(AttemptRef), { maxItems: taskLimits.pageSizeMax });
+
 /**
  * Selects files in the working directory of a finished attempt. A node retains that directory if
  * some of the attempt's outputs did not reach the controller. For a running attempt, it selects the
@@ -285,6 +287,15 @@ export const taskMessages = defineMessages({
       ...RetainedFileSelector,
       stream_id: Id,
     },
+  },
+
+  /**
+   * Lists attempts whose results the node keeps as only copies. The response has those that were fetched,
+   * replaced or removed, whose files are then by-products.
+   */
+  only_copies_request: {
+    data: { attempts: AttemptRefs },
+    response: Type.Object({ released: AttemptRefs }),
   },
 
   /** The task was deleted, so the node deletes everything that it retains for the attempt. */

@@ -14,9 +14,14 @@ function partsOf({ exit_code, outputs = [], output_metadata, stdout, receipt }: 
   return new Map<string, string>([
     ...[...files].map(([path, entries]) => [path, entries.map(fileText).join()] as const),
     // The tail is what users see, so a node must not pair a correct digest with a wrong tail.
-    [stdoutName, `${receipt?.stdout_sha256} ${stdout?.size_bytes} ${stdout?.tail_base64}`],
+    [stdoutName, `${digestsOf(stdout, receipt)} ${stdout?.size_bytes} ${stdout?.tail_base64}`],
     [exitCodeName, String(exit_code)],
   ]);
+}
+
+/** Readers get the blob, if there is one, so a node must not pair a correct digest with another blob. */
+function digestsOf(stdout: AttemptOutcome['stdout'], receipt: AttemptOutcome['receipt']): string {
+  return `${receipt?.stdout_sha256} ${stdout?.sha256 ?? receipt?.stdout_sha256}`;
 }
 
 /** The properties that must agree. Times differ, and the other permission bits depend on the node's umask. */

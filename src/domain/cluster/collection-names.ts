@@ -34,6 +34,7 @@ export const collectionNames = [
   'nodes',
   'notices',
   'notified-starts',
+  'only_copies',
   'package_locks',
   'persistent_regions',
   'policies',

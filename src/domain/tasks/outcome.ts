@@ -35,6 +35,8 @@ export const OutputTail = Type.Object({
   size_bytes: Count,
   /** The last bytes (at most `taskLimits.outputTailBytesMax`), base64. */
   tail_base64: Type.String({ maxLength: 2 * taskLimits.outputTailBytesMax }),
+  /** For a stdout that is longer than its tail: the blob that holds all of it. See results.ts. */
+  sha256: Type.Optional(Sha256),
   /** See log-times.ts. Absent if all output was written just before the end. */
   times_base64: Type.Optional(Type.String({ maxLength: 2 * resultMarksMax * markBytes })),
 });
@@ -143,6 +145,12 @@ export const ChangedFiles = Type.Object({
   ),
 });
 
+/** The results that could not be stored. The node keeps them until they are fetched or removed. */
+export const OnlyOnNode = Type.Object({
+  files: Type.Optional(Type.Boolean()),
+  stdout: Type.Optional(Type.Boolean()),
+});
+
 /** The packages that an attempt ran with. */
 export const InstalledPackages = Type.Object({
   /** Identifies the versions of all packages. */
@@ -200,6 +208,7 @@ export const AttemptOutcome = Type.Object({
   lacks_outputs: Type.Optional(Type.Boolean()),
   /** The node is certain that no command of the attempt has run. */
   never_launched: Type.Optional(Type.Boolean()),
+  only_on_node: Type.Optional(OnlyOnNode),
   undeclared_files: Type.Optional(UndeclaredFiles),
   opened_paths: Type.Optional(OpenedPaths),
   /** Absent if the node has not looked for changed files. */

@@ -88,6 +88,18 @@ export const Status = namedObject('Status', {
     }),
     is_disk_low: Type.Boolean({ description: 'whether the disk is nearly full' }),
   }),
+  only_copies: Type.Optional(
+    Type.Array(
+      Type.Object({
+        node: Type.String(),
+        tasks: Count,
+        task_id: Type.String({ description: 'one of the tasks' }),
+      }),
+      {
+        description: 'the nodes with unfetched results that could not be stored on the controller',
+      },
+    ),
+  ),
   backup: Type.Object({ state: BackupState, summary: Type.String() }),
   console_url: Type.String(),
   uptime_ms: Count,

@@ -15,7 +15,10 @@ import { cluster as clusterEndpoints, type StatusView } from './api.ts';
 import { type ClusterOperationsDeps, clusterOperations, type TaskSummary } from './controller.ts';
 
 interface ClusterDeps
-  extends Pick<ClusterOperationsDeps, 'services' | 'schedules' | 'arrays' | 'jobCounts'> {
+  extends Pick<
+    ClusterOperationsDeps,
+    'services' | 'schedules' | 'arrays' | 'jobCounts' | 'onlyCopies'
+  > {
   readonly ca: ClusterCa;
   readonly alerts: Alerts;
   readonly events: Events;

@@ -9,6 +9,7 @@ import type { ControllersView } from '../../core/high-availability/api.ts';
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { NodeStatus } from '../../core/scheduler/node-status.ts';
 import type { Blobs } from '../../core/task-files/ports/blobs.ts';
+import type { OnlyCopies } from '../../core/tasks/controller/only-copies.ts';
 import type { Retention } from '../../core/tasks/controller/retention.ts';
 import type { Uploads } from '../../core/tasks/controller/uploads.ts';
 import type { ScheduleHealth } from '../../core/tasks/schedules/model.ts';
@@ -41,6 +42,7 @@ export interface ClusterOperationsDeps {
   readonly alerts: Alerts;
   readonly blobs: Blobs;
   readonly retention: Retention;
+  readonly onlyCopies: Pick<OnlyCopies, 'byNode'>;
   readonly uploads: Pick<Uploads, 'accountBytesMax'>;
   readonly cluster: ClusterRecord;
   readonly ca: Pick<Authority, 'fingerprint'>;
@@ -98,6 +100,11 @@ export function clusterOperations(
           account_bytes_max: uploads.accountBytesMax,
           is_disk_low: blobs.isDiskLow,
         },
+        only_copies: [...deps.onlyCopies.byNode()].map(([nodeId, ids]) => ({
+          node: nodes.find(({ id }) => id === nodeId)?.name ?? nodeId,
+          tasks: ids.length,
+          task_id: ids[0] ?? '',
+        })),
         backup: { state: backupState, summary },
         console_url: deps.consoleOrigin(),
         uptime_ms: Math.round(clock.now() - startedMs),

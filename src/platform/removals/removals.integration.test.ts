@@ -163,6 +163,17 @@ const dependencies: { [Kind in Target['kind']]: Record<string, Dependency<Kind>>
         return `1 task on ${name}`;
       },
     },
+    'the only copy of a result': {
+      module: 'tasks',
+      effect: 'loses',
+      async add({ name, connect }) {
+        const worker = await connect();
+        const { id } = await api('POST tasks', { command: ['true'], requirements: { node: name } });
+        worker.end(await worker.run(), { only_on_node: { files: true } });
+        await api(`GET tasks/${id}/wait`);
+        return `the unstored files of task ${id}`;
+      },
+    },
     'a key that its login created': {
       module: 'accounts',
       effect: 'stops',

@@ -10,6 +10,7 @@ export const exemptions: Readonly<Partial<Record<CollectionName, string>>> = {
   fetched_outputs: 'is newer than the baseline',
   journal: 'needs several controllers',
   last_seen: 'is newer than the baseline',
+  only_copies: 'is newer than the baseline',
   package_locks: 'is newer than the baseline',
   persistent_regions: 'is newer than the baseline',
   pool_workers: 'exists only while a worker of a pool runs',

@@ -26,13 +26,23 @@ export const RetainedFiles = namedObject('RetainedFiles', {
   files_total: Count,
 });
 
-/** The outputs of one task that a client has saved. */
+/** The results of one task that a client has saved or consumed. */
 export const FetchedFiles = Type.Object({
   id: Type.String({ pattern: '^[0-9a-z]{1,64}$', description: 'the full id of the task' }),
   outputs: Type.Array(Count, {
     maxItems: taskLimits.outputsListedMax,
     description: 'positions in the task’s `outputs`, from 0',
   }),
+  stdout_bytes: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      description:
+        'how much of stdout the client has read, from its start; it counts as fetched if that is all',
+    }),
+  ),
+  retained_files: Type.Optional(
+    Type.Boolean({ description: 'the client has saved all files of /tasks/{id}/retained-files' }),
+  ),
   is_missing: Type.Optional(
     Type.Boolean({
       description:
@@ -62,8 +72,8 @@ export const files = defineEndpoints('files', {
     route: 'GET /tasks/:id/retained-files',
     summary: 'List the files of a task that are retained on its node',
     description:
-      'If requested outputs did not reach the controller, the node retains the files of the task for one day, ' +
-      'except inputs and hidden files. For a running task, lists the files as they are now.',
+      'The node retains the results that did not reach the controller until they are fetched, and by-products ' +
+      'for up to one day. The list omits inputs and hidden files. For a running task, lists the files as they are now.',
     role: 'owner',
     input: { id: Id },
     output: refTo(RetainedFiles),

@@ -29,6 +29,7 @@ export function arraysModule(
 ) {
   const arrays = new JobArrays(store, () => later().queue.wake(), notifications, {
     roomFor: (array) => later().arrayStorage.roomFor(array),
+    adviceFor: (owner, limit) => later().arrayStorage.adviceFor?.(owner, limit),
     setDiskWanted: (bytes) => later().arrayStorage.setDiskWanted(bytes),
     holdsOutputs: (id, endedAt) => later().arrayStorage.holdsOutputs(id, endedAt),
     scan: () => later().arrayStorage.scan(),

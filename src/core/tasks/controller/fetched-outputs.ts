@@ -1,9 +1,9 @@
-/** Records which outputs their owner has downloaded. The store has the only copy of every other output. */
+/** Records which results their owner has downloaded. The cluster has the only copy of every other result. */
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
-import type { OutputFile } from '../../../domain/tasks/spec.ts';
+import { resultsOf, type TaskResult } from '../../../domain/tasks/results.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
 
-/** A document has the id of a task, and lists positions in its `outcome.outputs`. */
+/** A document has the id of a task, and lists the positions of its results. */
 const collection = 'fetched_outputs';
 /**
  * Tasks whose records wait for a commit. Beyond this limit, an output stays unfetched, which loses nothing.
@@ -13,14 +13,16 @@ const writesMax = 1000;
 
 interface Download {
   readonly owner: string;
-  readonly outputs: readonly OutputFile[];
+  readonly results: readonly TaskResult[];
   readonly positions: Set<number>;
 }
+
+type ResultBlob = NonNullable<TaskResult['blob']>;
 
 export interface FetchedOutputsDeps {
   readonly store: Pick<Store, 'commit' | 'document' | 'documents'>;
   /** Called once for each output, after its record has been stored. */
-  onFetched(owner: string, files: readonly OutputFile[]): void;
+  onFetched(owner: string, files: readonly ResultBlob[]): void;
   onError(this: void, error: unknown): void;
 }
 
@@ -35,13 +37,14 @@ export class FetchedOutputs {
 
   /**
    * Stores the record in the background, so that concurrent downloads share a commit.
-   * @param positions Default: all outputs. Unknown positions are ignored.
+   * @param positions Default: all results. Unknown positions are ignored.
    */
   record({ id, owner, outcome }: TaskRecord, positions?: readonly number[]): void {
-    const { outputs = [] } = outcome ?? {};
-    const known = positions?.filter((at) => outputs[at] !== undefined) ?? [...outputs.keys()];
+    const results = resultsOf(outcome);
+    const all = new Set(results.map(({ position }) => position));
+    const known = positions?.filter((at) => all.has(at)) ?? [...all];
     if (known.length === 0 || this.#pending.size >= pendingTasksMax) return;
-    const download = this.#pending.get(id) ?? { owner, outputs, positions: new Set() };
+    const download = this.#pending.get(id) ?? { owner, results, positions: new Set() };
     for (const position of known) download.positions.add(position);
     this.#pending.set(id, download);
     this.#writing ??= this.#writeAll();
@@ -61,10 +64,11 @@ export class FetchedOutputs {
     return new Set((await this.#deps.store.document(collection, id)) as number[] | undefined);
   }
 
-  /** Like `positionsOf`, including the downloads whose records are still being stored. */
-  async currentPositionsOf(id: string): Promise<ReadonlySet<number>> {
+  /** Resolves with the task's results that no client has confirmed. It waits for pending records. */
+  async unfetchedOf({ id, outcome }: TaskRecord): Promise<readonly TaskResult[]> {
     await this.#writing;
-    return await this.positionsOf(id);
+    const fetched = await this.positionsOf(id);
+    return resultsOf(outcome).filter(({ position }) => !fetched.has(position));
   }
 
   /** Marks the task's other outputs as unfetched, because their owner has no copy any more. */
@@ -100,14 +104,14 @@ export class FetchedOutputs {
   async #write(batch: readonly (readonly [id: string, Download])[]): Promise<void> {
     const { store } = this.#deps;
     const writes: Write[] = [];
-    const news: (readonly [owner: string, files: readonly OutputFile[]])[] = [];
-    for (const [id, { owner, outputs, positions }] of batch) {
+    const news: (readonly [owner: string, files: readonly ResultBlob[]])[] = [];
+    for (const [id, { owner, results, positions }] of batch) {
       const before = await this.positionsOf(id);
-      const added = [...positions.difference(before)];
-      if (added.length === 0) continue;
+      const added = positions.difference(before);
+      if (added.size === 0) continue;
       const body = [...before, ...added];
       writes.push({ kind: 'document.put', collection, id, body });
-      news.push([owner, added.flatMap((at) => outputs[at] ?? [])]);
+      news.push([owner, results.flatMap((it) => (added.has(it.position) && it.blob) || [])]);
     }
     if (writes.length > 0) await store.commit(writes);
     for (const [owner, files] of news) this.#deps.onFetched(owner, files);

@@ -7,6 +7,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { resultBlobsOf, resultsOf } from '../../../domain/tasks/results.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { toMusterError } from '../../../lib/errors.ts';
@@ -20,6 +21,9 @@ import type { Checkpoints } from '../checkpoints/controller.ts';
 import {
   diskRisk,
   firstBytes,
+  type Holding,
+  holdingAdvice,
+  largestHoldings,
   largestOwnerFirst,
   ownersAtHistoryLimit,
   type ResultsRisk,
@@ -61,6 +65,8 @@ const releaseMs = 2000;
 const releaseShare = 1 / 10;
 /** Work may be waiting for an early round, so one slow round must not delay the next for minutes. */
 const hurriedPauseMsMax = 10_000;
+/** Maximum age of the scan from which waiting work learns what holds the space. */
+const adviceAgeMsMax = 30_000;
 /** Tasks per query. The number is small because a single record can be 1 MB. */
 const pageSize = 100;
 
@@ -104,6 +110,8 @@ export interface RetentionDeps {
   onDeleted?(hashes: readonly string[]): Promise<void>;
   readonly checkpoints: Pick<Checkpoints, 'referencedFiles' | 'prune'>;
   readonly scheduleHistory?: Pick<ScheduleHistory, 'prune'>;
+  /** See `OnlyCopies.has`. */
+  hasOnlyCopy?(taskId: string): boolean;
   readonly clock: Clock;
   readonly log: Log;
   readonly fileRetention: FileRetentionPolicy;
@@ -124,6 +132,8 @@ interface Holders {
   /** The ids of job arrays and single tasks. */
   readonly works: ReadonlySet<string>;
   readonly pausedOwners: ReadonlySet<string>;
+  /** See `largestHoldings`. */
+  readonly largest: readonly Holding[];
 }
 
 /** Keeps finished tasks, audit entries and task files within their limits. */
@@ -150,7 +160,13 @@ export class Retention {
   hasRun = false;
   /** The results of the last scan. */
   #risks: readonly ResultsRisk[] = [];
-  #holders: Holders = { scannedAt: 0, taskIds: [], works: new Set(), pausedOwners: new Set() };
+  #holders: Holders = {
+    scannedAt: 0,
+    taskIds: [],
+    works: new Set(),
+    pausedOwners: new Set(),
+    largest: [],
+  };
   /** Since when `#risks` has had an entry, in monotonic ms. */
   #warnedMs = Number.POSITIVE_INFINITY;
   #wantedBytes: number | null = null;
@@ -188,6 +204,17 @@ export class Retention {
     return endedAt < this.#holders.scannedAt ? this.#holders.works.has(id) : undefined;
   }
 
+  /**
+   * Names what holds the space for which an owner waits. Undefined if no holder is known. An old scan is
+   * repeated in the background, so a later call may know more.
+   */
+  adviceFor(owner: string, limit: 'disk' | 'quota'): string | undefined {
+    const { largest, scannedAt } = this.#holders;
+    if (Math.abs(this.#deps.clock.wallNow() - scannedAt) > adviceAgeMsMax) this.#hurry();
+    const holding = largest.find((it) => limit === 'disk' || it.owner === owner);
+    return holding && holdingAdvice(holding, owner);
+  }
+
   /** Finds the unfetched outputs, and remembers their tasks. */
   async scan() {
     const scannedAt = this.#deps.clock.wallNow();
@@ -195,11 +222,14 @@ export class Retention {
     const found = await this.#scanTasks(await this.fetched.read());
     // An admin's `prune` can delete an unfetched output.
     const stored = new Set(files.map(({ sha256 }) => sha256));
-    const holders = found.holders.filter(({ hashes }) => hashes.some((it) => stored.has(it)));
+    const holders = found.holders.filter(
+      ({ id, hashes }) => hashes.some((it) => stored.has(it)) || this.#deps.hasOnlyCopy?.(id),
+    );
     this.#holders = {
       scannedAt,
       taskIds: holders.map(({ id }) => id),
       works: new Set(holders.map(({ work }) => work)),
+      largest: largestHoldings(found.holdings.filter(({ sha256 }) => stored.has(sha256))),
       pausedOwners: ownersAtHistoryLimit(
         holders.map(({ owner }) => owner),
         taskLimits.finishedTasksMax,
@@ -351,15 +381,16 @@ export class Retention {
     const spentAt = new Map<string, number>();
     const removed = new Set(records?.keys());
     const holders: { id: string; owner: string; work: string; hashes: readonly string[] }[] = [];
+    const holdings: (Holding & { readonly sha256: string })[] = [];
     /** The latest generation of each element that has been retried. */
     const generations = new Map<string, number>();
     for await (const task of this.#tasks()) {
       const { id, owner, spec, outcome, group, endedAt } = task;
-      const { outputs = [] } = outcome ?? {};
+      const results = resultsOf(outcome);
       removed.delete(id);
       for (const { sha256 } of blobsOf(spec))
         if (!referenced.has(sha256)) referenced.set(sha256, 'input');
-      for (const { sha256 } of outputs) referenced.set(sha256, 'output');
+      for (const { blob } of results) if (blob) referenced.set(blob.sha256, 'output');
       if (records === undefined) continue;
       for (const sha256 of this.#deps.itemFilesOf?.(task) ?? [])
         if (endedAt !== null) spentAt.set(sha256, Math.max(endedAt, spentAt.get(sha256) ?? 0));
@@ -371,19 +402,22 @@ export class Retention {
       const positions = new Set(records.get(id));
       const expires = group?.kind === 'schedule';
       const hashes: string[] = [];
-      for (const [at, { sha256 }] of outputs.entries()) {
-        if (!positions.has(at)) hashes.push(sha256);
-        else if (!spentAt.has(sha256)) spentAt.set(sha256, endedAt ?? 0);
+      for (const { position, kind, blob } of results) {
+        if (blob === undefined) continue;
+        if (!positions.has(position)) {
+          hashes.push(blob.sha256);
+          holdings.push({ work, owner, kind, sha256: blob.sha256, bytes: blob.size_bytes });
+        } else if (!spentAt.has(blob.sha256)) spentAt.set(blob.sha256, endedAt ?? 0);
       }
       for (const sha256 of hashes)
         if (!expires || !unfetched.has(sha256)) unfetched.set(sha256, { owner, work, expires });
-      if (hashes.length > 0 && !expires) holders.push({ id, owner, work, hashes });
+      if (results.length > 0 && !expires) holders.push({ id, owner, work, hashes });
     }
     for (const sha256 of this.#deps.checkpoints.referencedFiles()) {
       referenced.set(sha256, 'output');
       spentAt.delete(sha256);
     }
-    return { referenced, unfetched, holders, spentAt, removed: [...removed] };
+    return { referenced, unfetched, holders, holdings, spentAt, removed: [...removed] };
   }
 
   /** Yields every stored task at least once, newest first. */
@@ -622,7 +656,7 @@ export function sizeOfFiles(files: readonly BlobInfo[]): { files: number; bytes:
   return { files: files.length, bytes: totalBytes(files) };
 }
 
-/** Hashes of a task's inputs and outputs. */
+/** Hashes of a task's inputs and stored results. */
 export function filesOf({ spec, outcome }: TaskRecord): readonly string[] {
-  return [...blobsOf(spec), ...(outcome?.outputs ?? [])].map(({ sha256 }) => sha256);
+  return [...blobsOf(spec), ...resultBlobsOf(outcome)].map(({ sha256 }) => sha256);
 }

@@ -2,6 +2,7 @@
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { resultBlobsOf } from '../../../domain/tasks/results.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { ScheduleProgress } from '../schedules/model.ts';
@@ -65,7 +66,7 @@ export class ScheduleHistory {
     while (after !== undefined) {
       const { items } = await store.tasks({ scheduleId }, { offset: 0, limit: pageSize, after });
       const filesOf = ({ id, outcome }: TaskRecord) => [
-        ...(outcome?.outputs ?? []),
+        ...resultBlobsOf(outcome),
         ...checkpointFiles(id),
       ];
       const stored = items.some((it) => filesOf(it).length > 0) ? await storedFiles() : undefined;

@@ -61,6 +61,7 @@ function filesOf(outcome: AttemptOutcome | null) {
   const { outputs = [], lacks_outputs: isMissing = false } = outcome ?? {};
   const details = [
     'output_metadata',
+    'only_on_node',
     'undeclared_files',
     'changed_files',
     'opened_paths',

@@ -8,6 +8,7 @@ import type { Enrolment } from '../../../cluster/membership/enrolment/controller
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { isPrivateWork } from '../../../domain/tasks/privacy.ts';
 import type { AttemptRecord, TaskRecord } from '../../../domain/tasks/records.ts';
+import { resultsOf } from '../../../domain/tasks/results.ts';
 import { submittedSpecOf } from '../../../domain/tasks/share-batch.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
@@ -63,6 +64,7 @@ import { programIdPattern, programOf } from '../programs/model.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { BlobAccess } from './blob-access.ts';
 import { findTask } from './find-task.ts';
+import type { OnlyCopies } from './only-copies.ts';
 import type { Queue } from './queue.ts';
 import { restartTasks } from './restart.ts';
 import { filesOf, type Retention } from './retention.ts';
@@ -102,6 +104,7 @@ export interface TaskOperationsDeps {
   readonly clock: Clock;
   readonly events: Events;
   readonly retention: Retention;
+  readonly onlyCopies: Pick<OnlyCopies, 'refresh'>;
   readonly programs: Pick<Programs, 'reportFor' | 'workersOf'>;
   readonly checkpoints: Pick<Checkpoints, 'isResumable' | 'view' | 'remove'>;
   readonly pipelines: Pick<Pipelines, 'assertUnneeded' | 'dependencies'>;
@@ -425,6 +428,7 @@ export class TaskOperations {
     const { retention, checkpoints, links } = this.#deps;
     retention.release(filesOf(task));
     await checkpoints.remove(task.id);
+    await this.#deps.onlyCopies.refresh([task.id]);
     for (const { attempt, nodeId } of attempts) {
       const data = { task_id: task.id, attempt };
       links.sendOrQueue(nodeId, { message_type: 'attempt_deleted', data });
@@ -435,14 +439,14 @@ export class TaskOperations {
     return await this.#deps.removals.preview(await this.#elementTargets(arrayId));
   }
 
-  /** Only the elements with outputs can have dependants. Rejects if unfinished work reads them. */
+  /** Only the elements with results can have dependants. Rejects if unfinished work reads them. */
   async #elementTargets(group: string): Promise<readonly Target[]> {
     const { store, pipelines } = this.#deps;
     const targets: Target[] = [];
     const needed = pipelines.dependencies();
     for await (const task of scanTasks(store, { group }, { limit: Number.MAX_SAFE_INTEGER })) {
       if (needed.has(task.id) || needed.has(group)) pipelines.assertUnneeded(task);
-      if (task.outcome?.outputs?.length) targets.push(targetOf(task));
+      if (resultsOf(task.outcome).length > 0) targets.push(targetOf(task));
     }
     return targets;
   }

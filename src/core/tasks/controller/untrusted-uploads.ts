@@ -6,7 +6,7 @@
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
-import type { OutputFile } from '../../../domain/tasks/spec.ts';
+import { resultBlobsOf } from '../../../domain/tasks/results.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { AttemptResult } from '../../scheduler/attempt-result.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
@@ -61,15 +61,15 @@ export class UntrustedUploads {
   /** Marks the result of an untrusted node, or replaces it with a failure if it names another's file. */
   checked(reported: AttemptResult, nodeId: string): AttemptResult {
     if (!this.#dispatcher.node(nodeId)?.isUntrusted) return reported;
-    const { outputs = [], execution_ms } = reported.result;
+    const { execution_ms } = reported.result;
     const result: AttemptOutcome = { ...reported.result, is_untrusted: true };
     const { task_id: taskId } = reported;
     // The sizes decide when job arrays pause, and so when the files of other accounts are evicted.
-    const isUploaded = ({ sha256, size_bytes: sizeBytes }: OutputFile) => {
+    const isUploaded = resultBlobsOf(result).every(({ sha256, size_bytes: sizeBytes }) => {
       const upload = this.#ids.get(taskId)?.get(idOf(taskId, nodeId, sha256));
       return upload !== undefined && (upload.sizeBytes ?? sizeBytes) === sizeBytes;
-    };
-    if (outputs.every(isUploaded)) return { ...reported, result };
+    });
+    if (isUploaded) return { ...reported, result };
     const reason = 'the untrusted node reported an output file that it has not uploaded';
     return { ...reported, status: 'failed', result: { exit_code: null, execution_ms, reason } };
   }

@@ -1,5 +1,7 @@
 /** Decides which stored files to delete, and which unfetched outputs to warn about first. */
+import { fetchCommand, type TaskResult } from '../../../domain/tasks/results.ts';
 import { counted } from '../../../lib/counted-names.ts';
+import { displayName } from '../../../lib/principals.ts';
 import { formatSize } from '../../../lib/size.ts';
 
 /** A file in the store. Times are wall-clock ms. */
@@ -81,6 +83,31 @@ export function diskRisk(files: readonly UnfetchedFile[]): readonly ResultsRisk[
   if (files.length === 0) return [];
   const text = `the controller's disk is nearly full, and has the only copy of ${describe(files)}; free some space, or run: muster fetch ${files[0]?.work}`;
   return [{ subject: 'disk', text }];
+}
+
+/** The unfetched results of one kind that a task or job array has in the store. */
+export interface Holding {
+  readonly work: string;
+  readonly owner: string;
+  readonly kind: TaskResult['kind'];
+  readonly bytes: number;
+}
+
+/** Adds up the holdings of the same work and kind, and returns the largest of each owner, largest first. */
+export function largestHoldings(parts: Iterable<Holding>): readonly Holding[] {
+  const sums = new Map<string, Holding>();
+  for (const part of parts) {
+    const key = `${part.work} ${part.kind}`;
+    sums.set(key, { ...part, bytes: part.bytes + (sums.get(key)?.bytes ?? 0) });
+  }
+  const sorted = [...sums.values()].sort((a, b) => b.bytes - a.bytes);
+  return [...Map.groupBy(sorted, ({ owner }) => owner).values()].flatMap((own) => own.slice(0, 1));
+}
+
+/** Names the holder of the space for which `owner` waits, and the commands that free that space. */
+export function holdingAdvice({ work, kind, owner: holder }: Holding, owner: string): string {
+  const subject = holder === owner ? work : `${work}, which belongs to ${displayName(holder)},`;
+  return `${subject} has the most unfetched results; discard them with: muster tasks remove ${work} --accept-loss, or download them with: ${fetchCommand(kind, work)} --follow`;
 }
 
 /**

@@ -391,7 +391,9 @@ test('the number of concurrent readers is limited', async () => {
   const id = await submit({ queue_if_unsatisfiable: true, requirements: { node: 'nowhere' } });
   const task = await cluster.queue.task(id);
   assert.ok(task);
-  const logs = new Logs(cluster.queue, cluster.links, createSystemClock());
+  const logs = new Logs(cluster.queue, cluster.links, createSystemClock(), {
+    get: async () => undefined,
+  });
   const stopping = new AbortController();
   const wanted = {
     taskId: id,

@@ -132,10 +132,10 @@ async function addElement(
       `a symbolic link to ${target}; download it with: muster fetch ${id}`,
     );
   if (omitted) archive.noteMissing(directory, `not stored: ${omitted}`);
-  if (outcome?.lacks_outputs) {
+  if (outcome?.lacks_outputs || outcome?.only_on_node?.files) {
     archive.noteMissing(
       directory,
-      `output files could not be stored; the node keeps them for a day: muster fetch ${id}`,
+      `output files could not be stored; download them from the node: muster fetch ${id} --all`,
     );
   }
 }

@@ -285,7 +285,8 @@ export class JobArrays implements Reconciler {
   #isNeeded(array: ArrayRecord): boolean {
     const { endedAt, outputBytes, failed, cancelled } = this.progressOf(array);
     if (endedAt === null) return true;
-    const mayHaveOutputs = hasOutputs(array) && (outputBytes ?? failed + cancelled) > 0;
+    const mayHaveOutputs =
+      outputBytes !== undefined || (hasOutputs(array) && failed + cancelled > 0);
     if (this.#storage === undefined) return false;
     return this.#storage.holdsOutputs(array.id, endedAt) ?? mayHaveOutputs;
   }

@@ -1,6 +1,7 @@
 /** Finds the completed elements of a job array whose outputs can no longer be fetched. */
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
+import { resultsOf } from '../../../../domain/tasks/results.ts';
 import { forEachConcurrently } from '../../../../lib/slots.ts';
 import type { Store } from '../../../../platform/store/ports.ts';
 import type { Blobs } from '../../../task-files/ports/blobs.ts';
@@ -27,8 +28,7 @@ export async function findLostOutputs(
 ): Promise<Readonly<Record<'lost' | 'evicted', readonly number[]>>> {
   const lost: number[] = [];
   const evicted: number[] = [];
-  const { outputs = [], output_changes: hasChanges } = array.spec;
-  if (outputs.length === 0 && !(hasChanges && outputBytes)) return { lost, evicted };
+  if (!array.spec.outputs?.length && !outputBytes) return { lost, evicted };
   // The history never holds all tasks of a larger job array, so its owner fetches them as they end.
   const fitsInHistory = array.count <= taskLimits.finishedTasksMax;
   let position = 0;
@@ -39,8 +39,8 @@ export async function findLostOutputs(
   };
   const check = async ({ id, state, outcome, group }: TaskRecord) => {
     const gone: number[] = [];
-    for (const [at, { sha256 }] of (outcome?.outputs ?? []).entries())
-      if (state === 'completed' && (await blobs.stat(sha256)) === undefined) gone.push(at);
+    for (const { position: at, blob } of state === 'completed' ? resultsOf(outcome) : [])
+      if (blob && (await blobs.stat(blob.sha256)) === undefined) gone.push(at);
     if (gone.length === 0) return;
     const fetched = await files.fetchedPositions(id);
     (gone.every((at) => fetched.has(at)) ? evicted : lost).push(group?.index ?? 0);

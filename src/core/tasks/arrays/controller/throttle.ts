@@ -2,6 +2,7 @@
  * Backpressure for job arrays with outputs. If the remaining outputs would not fit, fewer tasks run at once,
  * and finally none. The alternatives would be to delete results, or to fail tasks that have done their work.
  */
+import { waitingForSpace } from '../../../../domain/tasks/reasons.ts';
 import type { ActiveTask } from '../../../scheduler/active-task.ts';
 import type { ReconcileResult } from '../../controller/reconciler.ts';
 import type { ResultsRisk } from '../../model/eviction.ts';
@@ -16,6 +17,8 @@ export interface OutputRoom {
 
 export interface OutputStorage {
   roomFor(array: ArrayRecord): OutputRoom;
+  /** See `Retention.adviceFor`. */
+  adviceFor?(owner: string, limit: 'disk' | 'quota'): string | undefined;
   /** Reports the least free space with which a job array that the disk has paused would continue, or null. */
   setDiskWanted(bytes: number | null): void;
   /** Whether a job array that has ended has unfetched outputs. Undefined until the next `scan`. */
@@ -29,7 +32,7 @@ const pollMs = 2000;
 const slack = 1.25;
 /** Only this fraction of the space is used at once, so that fewer tasks run as it shrinks. */
 const concurrentFraction = 1 / 2;
-const gateReason = 'waiting for space to store the outputs';
+const gateReason = waitingForSpace;
 
 /** The cause and the remedy for each limit. */
 const pauses = {
@@ -40,15 +43,10 @@ const pauses = {
 
 const itemBytesOf = ({ outputBytes = 0, done }: ArrayProgress) => slack * (outputBytes / done);
 
-function pauseReason(id: string, limit: keyof typeof pauses): string {
-  const [cause, remedy] = pauses[limit];
-  return `paused: ${cause}; ${remedy}, or run: muster fetch ${id} --follow`;
-}
-
 export class OutputThrottle {
   readonly #storage: OutputStorage | undefined;
-  /** The throttled job arrays, with the limit that has paused them, if any. */
-  readonly #throttled = new Map<string, OutputRoom['limit']>();
+  /** The throttled job arrays, with the reason if they are paused. */
+  readonly #throttled = new Map<string, string | null>();
   /** The space for one more item, of each job array that the disk has paused. */
   readonly #wantedBytes = new Map<string, number>();
   #pollAtMs = 0;
@@ -71,13 +69,12 @@ export class OutputThrottle {
 
   /** Why the job array starts no tasks, or null if it is not paused. */
   reasonOf(id: string): string | null {
-    const limit = this.#throttled.get(id);
-    return limit ? pauseReason(id, limit) : null;
+    return this.#throttled.get(id) ?? null;
   }
 
   get risks(): readonly ResultsRisk[] {
-    return [...this.#throttled].flatMap(([id, limit]) =>
-      limit ? { subject: id, text: `the job array ${id} is ${pauseReason(id, limit)}` } : [],
+    return [...this.#throttled].flatMap(([id, reason]) =>
+      reason ? { subject: id, text: `the job array ${id} is ${reason}` } : [],
     );
   }
 
@@ -102,7 +99,7 @@ export class OutputThrottle {
     if (slots === Number.POSITIVE_INFINITY) this.release(array.id);
     else {
       const pausedBy = slots === 0 && hasUnstarted ? limit : null;
-      this.#throttled.set(array.id, pausedBy);
+      this.#throttled.set(array.id, pausedBy && this.#pauseReason(array, pausedBy));
       this.#setWanted(array.id, pausedBy === 'disk' ? itemBytesOf(progress) : undefined);
     }
     return Math.max(0, free);
@@ -112,6 +109,14 @@ export class OutputThrottle {
   release(id: string): void {
     this.#throttled.delete(id);
     this.#setWanted(id, undefined);
+  }
+
+  #pauseReason({ id, owner }: ArrayRecord, limit: keyof typeof pauses): string {
+    const [cause, remedy] = pauses[limit];
+    const advice = limit === 'history' ? undefined : this.#storage?.adviceFor?.(owner, limit);
+    return advice === undefined
+      ? `paused: ${cause}; ${remedy}, or run: muster fetch ${id} --follow`
+      : `paused: ${cause}; ${remedy}; ${advice}`;
   }
 
   #setWanted(id: string, bytes: number | undefined): void {

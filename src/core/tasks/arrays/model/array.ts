@@ -12,6 +12,7 @@ import { crc32 } from 'node:zlib';
 import type { AdmittedSpec } from '../../../../domain/tasks/admitted-spec.ts';
 import type { Shortage } from '../../../../domain/tasks/outcome.ts';
 import type { AttemptRecord, TaskRecord } from '../../../../domain/tasks/records.ts';
+import { resultBlobsOf } from '../../../../domain/tasks/results.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../../lib/principals.ts';
 import type { RequestContext } from '../../../../lib/request-context.ts';
@@ -397,7 +398,9 @@ export class ArrayTurn {
     };
     if (state === 'completed') {
       // The store keeps equal files once.
-      const sizes = new Map(outcome?.outputs?.map((file) => [file.sha256, file.size_bytes]));
+      const sizes = new Map(
+        resultBlobsOf(outcome ?? null).map((file) => [file.sha256, file.size_bytes]),
+      );
       const outputBytes = sizes.values().reduce((sum, it) => sum + it, counted.outputBytes ?? 0);
       this.progress = { ...counted, done: done + 1, ...(outputBytes > 0 && { outputBytes }) };
     } else {

@@ -1,7 +1,7 @@
 /**
  * Reads and follows a task's output. An attempt's stored result includes the end (tail) of its
- * output. The bytes come from that tail if it covers the request, and otherwise from the node that
- * ran the attempt.
+ * output. The bytes come from that tail if it covers the request, then from the blob of a stored stdout, and
+ * otherwise from the node that ran the attempt.
  */
 
 import {
@@ -16,6 +16,7 @@ import type { OutputTail } from '../../../../domain/tasks/outcome.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import { isTerminal } from '../../../../domain/tasks/states.ts';
 import { MusterError } from '../../../../lib/errors.ts';
+import type { Blobs } from '../../../task-files/ports/blobs.ts';
 import {
   type AgreedOutput,
   agreedOutputOf,
@@ -193,15 +194,19 @@ const closeGraceMs = 100;
  */
 const stallTimeoutMs = 10_000;
 
+/** A blob is read in larger chunks than clients expect in one event. */
+const eventBytesMax = 64 << 10;
+
 interface AttemptOutputDeps {
   readonly watch: TaskWatch;
   readonly nodeStreams: NodeStreams;
+  readonly blobs: Pick<Blobs, 'get'>;
   readonly emit: Emit;
   /** Aborts the whole read. */
   readonly signal: AbortSignal;
 }
 
-/** Emits one stream of one attempt, from the tail in its result or from its node. */
+/** Emits one stream of one attempt, from its stored result or from its node. */
 class AttemptOutput {
   readonly #deps: AttemptOutputDeps;
   readonly #attempt: number;
@@ -228,6 +233,7 @@ class AttemptOutput {
     const known = tailOf(end, this.#stream);
     if (known === undefined && end?.outcome) return;
     if (known !== undefined && reaches(known, this.#offset)) return await this.#sendTail(known);
+    if (await this.#sendStored(known)) return;
     const failure = await this.#sendFromNode(false).then(
       () => undefined,
       (error: unknown) => ({ error }),
@@ -252,6 +258,7 @@ class AttemptOutput {
       const tail = tailOf(end, this.#stream);
       if (end !== undefined && tail === undefined) return;
       if (tail !== undefined && reaches(tail, this.#offset)) return await this.#sendTail(tail);
+      if (await this.#sendStored(tail)) return;
       const status = await this.#sendFromNode(end === undefined).catch((error: unknown) => {
         if (isFinalLogError(error)) throw error;
         return 'broken';
@@ -339,6 +346,24 @@ class AttemptOutput {
     if (skipped >= bytes.length) return;
     this.#offset = tailOffset + skipped;
     await this.#send(bytes.subarray(skipped));
+  }
+
+  /** Emits the rest of a stored stdout. Resolves with false if the blob store does not have it. */
+  async #sendStored(tail: OutputTail | undefined): Promise<boolean> {
+    const { blobs, signal } = this.#deps;
+    if (tail?.sha256 === undefined || this.#stream !== 'stdout') return false;
+    const blob = await blobs.get(tail.sha256, this.#offset);
+    if (blob === undefined) return false;
+    let unwantedBytes = this.#offset - (blob.offset ?? 0);
+    // Without an encoding, the stream yields buffers.
+    for await (const chunk of blob.stream as AsyncIterable<Buffer>) {
+      for (let at = unwantedBytes; at < chunk.length; at += eventBytesMax) {
+        if (signal.aborted) return true;
+        await this.#send(chunk.subarray(at, at + eventBytesMax));
+      }
+      unwantedBytes = Math.max(0, unwantedBytes - chunk.length);
+    }
+    return true;
   }
 
   async #sendFromNode(follow: boolean): Promise<'ended' | 'stopped'> {

@@ -11,6 +11,7 @@ import {
 } from '../../../../platform/http/api/caller.ts';
 import type { CallerQuota } from '../../../../platform/http/controller/caller-quota.ts';
 import type { Links } from '../../../../platform/link/controller/links.ts';
+import type { Blobs } from '../../../task-files/ports/blobs.ts';
 import type { StateEventView } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
 import type { Queue } from '../queue.ts';
@@ -24,9 +25,11 @@ export class Logs {
   readonly #queue: Queue;
   readonly #clock: Clock;
   readonly #nodeStreams: NodeStreams;
+  readonly #blobs: Pick<Blobs, 'get'>;
   #readers = 0;
 
-  constructor(queue: Queue, links: Links, clock: Clock) {
+  constructor(queue: Queue, links: Links, clock: Clock, blobs: Pick<Blobs, 'get'>) {
+    this.#blobs = blobs;
     this.#queue = queue;
     this.#clock = clock;
     this.#nodeStreams = new NodeStreams(links);
@@ -48,7 +51,7 @@ export class Logs {
     const watch = new TaskWatch(task, this.#queue, this.#clock, signal);
     try {
       await watch.refresh();
-      const deps = { watch, nodeStreams: this.#nodeStreams, emit, signal };
+      const deps = { watch, nodeStreams: this.#nodeStreams, blobs: this.#blobs, emit, signal };
       await (options.follow ? readFollowing(deps, options) : readExistingOutput(deps, options));
       return watch.task;
     } finally {

@@ -1,0 +1,54 @@
+/**
+ * Lists the results of an ended task. The cluster keeps a result until its owner has fetched it or has
+ * accepted its loss. Everything else that a task leaves is a by-product, which expires.
+ *
+ * A result is in the controller's blob store or, if it could not be stored, on the task's node.
+ */
+import type { AttemptOutcome } from './outcome.ts';
+
+export interface TaskResult {
+  /** Identifies the result in the record of downloads. An output has its position in `outputs`. */
+  readonly position: number;
+  readonly kind: 'output' | 'stdout' | 'retained';
+  /** Names the result in messages, such as `the output model.pt`. */
+  readonly name: string;
+  /** Absent if the node has the only copy. */
+  readonly blob?: { readonly sha256: string; readonly size_bytes: number };
+}
+
+type Outcome = Pick<AttemptOutcome, 'outputs' | 'stdout' | 'only_on_node'> | null;
+
+/** A stdout that fits into its tail is not listed, because the task's record contains it. */
+export function resultsOf(outcome: Outcome): readonly TaskResult[] {
+  const { outputs = [], stdout, only_on_node: onNode = {} } = outcome ?? {};
+  const results = outputs.map(
+    (blob, position): TaskResult => ({
+      position,
+      kind: 'output',
+      name: `the output ${blob.path}`,
+      blob,
+    }),
+  );
+  const { sha256, size_bytes = 0 } = stdout ?? {};
+  if (sha256 !== undefined || onNode.stdout)
+    results.push({
+      position: outputs.length,
+      kind: 'stdout',
+      name: 'the standard output',
+      ...(sha256 !== undefined && { blob: { sha256, size_bytes } }),
+    });
+  if (onNode.files)
+    results.push({ position: outputs.length + 1, kind: 'retained', name: 'the unstored files' });
+  return results;
+}
+
+/** The blobs of the results that the controller stores. */
+export function resultBlobsOf(outcome: Outcome): readonly NonNullable<TaskResult['blob']>[] {
+  return resultsOf(outcome).flatMap(({ blob }) => blob ?? []);
+}
+
+/** The command that downloads a kind of result of a task or job array, and confirms it. */
+export function fetchCommand(kind: TaskResult['kind'], id: string): string {
+  if (kind === 'stdout') return `muster logs ${id}`;
+  return `muster fetch ${id}${kind === 'retained' ? ' --all' : ''}`;
+}
