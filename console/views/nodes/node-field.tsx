@@ -22,7 +22,13 @@ export function NodeField({
   const found = useNodesNamed(value.value);
   const only = required && found?.totals.nodes === 1 ? found.nodes[0]?.name : undefined;
   useEffect(() => {
-    if (only !== undefined && value.value === '') value.value = only;
+    if (only === undefined || value.value !== '') return;
+    value.value = only;
+    // A user who is about to type the name must replace this text instead of appending to it.
+    const input = document.activeElement;
+    if (!(input instanceof HTMLInputElement) || input.list?.id !== listId) return;
+    input.value = only;
+    input.select();
   }, [only]);
   return (
     <>
