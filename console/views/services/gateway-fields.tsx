@@ -89,7 +89,7 @@ export function GatewaySettingsForm({
   readonly service: ServiceView;
   readonly onChanged: () => void;
 }) {
-  const edits = useDraft(`gateway ${service.name}`, gatewayFormOf(service));
+  const edits = useDraft(`gateway ${service.name} ${service.created_at}`, gatewayFormOf(service));
   const draft = edits.values;
   const onApplied = () => {
     edits.markSaved();

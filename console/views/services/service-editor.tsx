@@ -33,7 +33,7 @@ export function ServiceEditor({
 }) {
   // The view's spec is a read-only TaskSpec.
   const spec = service.spec as TaskSpec;
-  const edits = useDraft(`service ${service.name}`, editFormOf(spec));
+  const edits = useDraft(`service ${service.name} ${service.created_at}`, editFormOf(spec));
   const draft = edits.values;
   const pull = useSignal(query.value.has('pull'));
   const changesStorage = useSignal(false);
