@@ -7,7 +7,8 @@ import { DialogButton } from '../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../components/feedback.tsx';
 import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
 import { sanitise } from '../model/format.ts';
-import { ShareDialog, StopSharingButton } from './nodes/node-lending.tsx';
+import { StopSharingButton } from './nodes/node-lending.tsx';
+import { ChangeShareButton, ShareDialog } from './nodes/share-dialogs.tsx';
 import { GrantsButton } from './services/grants.tsx';
 
 function accessText(share: ShareView): string {
@@ -16,8 +17,9 @@ function accessText(share: ShareView): string {
 }
 
 function servedText(share: ShareView): string {
-  if (!share.is_served) return 'no';
-  const access = share.is_remote_writable ? 'write' : 'read';
+  const why = share.obstacle === undefined ? '' : `, because ${sanitise(share.obstacle)}`;
+  if (!share.is_served) return `no${why}`;
+  const access = (share.is_remote_writable ? 'write' : 'read') + why;
   return share.users === null ? access : `${access}, only for ${sanitise(share.users.join(', '))}`;
 }
 
@@ -52,6 +54,7 @@ export function Shares() {
         actions={({ node, name, path }) => (
           <>
             <GrantsButton kind="share" name={name ?? path} mayGrant={isAdmin()} />
+            <ChangeShareButton node={node} directory={path} onClosed={refresh} />
             <StopSharingButton node={node} directory={path} onClosed={refresh} />
           </>
         )}

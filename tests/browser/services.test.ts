@@ -356,7 +356,7 @@ test('grants a secret to an API key and revokes the grant', async () => {
   assert.deepEqual(pageErrors, []);
 });
 
-test('shares a directory and stops sharing it', async () => {
+test('shares a directory, changes the share and stops sharing it', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'muster-share-'));
   try {
     await chmod(directory, 0o755);
@@ -366,8 +366,23 @@ test('shares a directory and stops sharing it', async () => {
     const dialog = page.getByRole('dialog');
     await dialog.getByRole('combobox', { name: /^Node/ }).fill(node.name);
     await dialog.getByRole('textbox', { name: /^Directory/ }).fill(directory);
+    await dialog.getByRole('textbox', { name: /^Serve/ }).fill('media');
     await dialog.getByRole('button', { name: 'Share', exact: true }).click();
     const row = page.getByRole('row').filter({ hasText: directory });
+    await row.getByText('media', { exact: true }).waitFor();
+
+    await page.getByRole('button', { name: 'Share directory…' }).click();
+    await dialog.getByRole('combobox', { name: /^Node/ }).fill(node.name);
+    await dialog.getByRole('textbox', { name: /^Directory/ }).fill(`${directory}/`);
+    await dialog.getByRole('button', { name: 'Share', exact: true }).click();
+    await dialog.getByText('is already shared').waitFor();
+    await dialog.getByRole('button', { name: 'Cancel' }).click();
+
+    await row.getByRole('button', { name: 'Change…' }).click();
+    await dialog.getByRole('textbox', { name: /^Serve/ }).fill('films');
+    await dialog.getByText('Work that mounts it as media can no longer start.').waitFor();
+    await dialog.getByRole('button', { name: 'Save' }).click();
+    await row.getByText('films', { exact: true }).waitFor();
     await row.getByRole('button', { name: 'Stop sharing' }).click();
     await dialog.getByRole('button', { name: 'Stop sharing' }).click();
     await row.waitFor({ state: 'detached' });

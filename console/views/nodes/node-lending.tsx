@@ -12,7 +12,7 @@ import { Verdict } from '../../components/state.tsx';
 import { escapeInvisible, sanitise, until } from '../../model/format.ts';
 import { lendingChangeOf, lendingFormOf, lendingSummary } from '../../model/lending-form.ts';
 import { GrantsButton } from '../services/grants.tsx';
-import { NodeField } from './node-field.tsx';
+import { ChangeShareButton, ShareDialog } from './share-dialogs.tsx';
 
 const servedTexts = {
   no: 'not served',
@@ -68,7 +68,10 @@ export function NodeLending({
             </span>
             <GrantsButton kind="share" name={name} mayGrant={isAdmin()} />
             {node.mode === 'managed' && (
-              <StopSharingButton node={node.name} directory={directory} onClosed={onChanged} />
+              <>
+                <ChangeShareButton node={node.name} directory={directory} onClosed={onChanged} />
+                <StopSharingButton node={node.name} directory={directory} onClosed={onChanged} />
+              </>
             )}
           </div>
         );
@@ -147,43 +150,6 @@ export function StopSharingButton({
         <p>Running tasks on this node keep their access until they restart.</p>
       </RemovalButton>
     )
-  );
-}
-
-/** Shares a directory. Without `node`, the dialog has a field for the node's name. */
-export function ShareDialog({
-  node,
-  onClose,
-}: {
-  readonly node?: NodeView;
-  readonly onClose: () => void;
-}) {
-  const nodeName = useSignal('');
-  const path = useSignal('');
-  const name = useSignal('');
-  const write = useSignal(false);
-  const share = () => ({
-    path: path.value.trim(),
-    write: write.value,
-    ...(name.value.trim() !== '' && { name: name.value.trim(), serve: true }),
-  });
-  return (
-    <Confirm
-      title={node ? `Share a directory of ${sanitise(node.name)}` : 'Share a directory'}
-      action="Share"
-      cancel="Cancel"
-      onClose={onClose}
-      onConfirm={() => change(node ?? { name: nodeName.value.trim() }, { share: share() })}
-    >
-      {node ? null : <NodeField value={nodeName} />}
-      <TextField label="Directory" name="path" placeholder="/srv/data" value={path} />
-      <TextField label="Serve to other nodes as" name="name" required={false} value={name} />
-      <Checkbox
-        label="Let tasks write"
-        isOn={write.value}
-        onChange={(isOn) => (write.value = isOn)}
-      />
-    </Confirm>
   );
 }
 

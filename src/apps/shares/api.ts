@@ -15,6 +15,9 @@ const Share = namedObject('Share', {
   is_remote_writable: Type.Boolean({
     description: 'whether batch tasks on other nodes can write to it',
   }),
+  obstacle: Type.Optional(
+    Type.String({ description: 'why other nodes cannot mount it, or cannot write to it' }),
+  ),
   users: nullable(
     Type.Array(Type.String(), { description: 'the only owners whose work may mount it' }),
   ),

@@ -141,7 +141,7 @@ export function sharesModule({
   const servicesMounting = (nodeId: string, path: string) =>
     usersOf(nodeId, path).map((name) => `service ${name}, which mounts ${path}`);
 
-  /** Names the services that could not start again without a share. */
+  /** Names the services, also stopped ones, that could not start again without a share. */
   function usersOf(
     nodeId: string,
     path: string,
@@ -150,13 +150,13 @@ export function sharesModule({
   ): string[] {
     // An untrusted node learns only the names of the services that run on it.
     const isCandidate = tasks().node(nodeId)?.isUntrusted === false;
-    return services.all.flatMap(({ id, name, spec, isStopped }) => {
+    return services.all.flatMap(({ id, name, spec }) => {
       const nodeIds = (active.get(id) ?? []).flatMap((task) => task.nodeId ?? []);
       const isOnNode = nodeIds.length === 0 ? isCandidate : nodeIds.includes(nodeId);
       const isAffected = hostMountsOf(spec).some(
         ({ source, project }) => !project && needsShare(shares, path, source, isOnNode),
       );
-      return isAffected && !isStopped ? name : [];
+      return isAffected ? name : [];
     });
   }
 
@@ -238,6 +238,7 @@ function viewsOf(nodeId: string, node: string, shares: Shares): Omit<ShareView, 
       has_single_writer: shares.single_writer_directories?.includes(path) === true,
       is_served: access !== 'no',
       is_remote_writable: access === 'write',
+      ...(serving?.obstacle && { obstacle: serving.obstacle.reason }),
       users: serving?.users ?? null,
     };
   });

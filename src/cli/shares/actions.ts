@@ -5,9 +5,9 @@ import { realpath } from 'node:fs/promises';
 import { posix, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ShareView } from '../../apps/shares/api.ts';
+import { droppedShareFlags, shareRequestOf } from '../../domain/nodes/lending-change.ts';
 import { remoteAccessOf } from '../../domain/nodes/served-shares.ts';
 import {
-  namingFlagsOf,
   type Serving,
   type Shares,
   shareNamePattern,
@@ -159,8 +159,7 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
     );
   if (!isLent && name === undefined)
     await cli.note('only tasks on this node can mount it; for other nodes, add: --serve --as NAME');
-  const kept = namingFlagsOf(rules, path);
-  const dropped = namingFlagsOf(before, path).filter((flag) => !kept.includes(flag));
+  const dropped = droppedShareFlags(shareRequestOf(before, path), shareRequestOf(rules, path));
   if (dropped.length > 0)
     await cli.note(
       `warning: ${path} no longer has ${dropped.join(' ')}; repeat the command with those flags to keep them`,

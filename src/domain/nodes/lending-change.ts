@@ -49,6 +49,17 @@ export function shareRequestOf(shares: Shares, path: string): ShareRequest {
   };
 }
 
+/** The settings that a share has before a change and lacks after it, as the flags of `shares create`. */
+export function droppedShareFlags(before: ShareRequest, after: ShareRequest): readonly string[] {
+  const flagsOf = ({ name, serve, users = [], write }: ShareRequest) => [
+    ...(name === undefined ? [] : [`--as ${name}`]),
+    ...(serve ? ['--serve'] : []),
+    ...users.map((user) => `--user ${user}`),
+    ...(write ? ['--write'] : []),
+  ];
+  return flagsOf(before).filter((flag) => !flagsOf(after).includes(flag));
+}
+
 /** A partial update of the rules. */
 export const LendingChange = Type.Object(
   {

@@ -170,7 +170,7 @@ export function missingShare(shares: Shares, { source, writable }: MountRequest)
 }
 
 /** The flags that name, serve and restrict a share. Sharing it again without one removes that setting. */
-export function namingFlagsOf(shares: Shares, directory: string): readonly string[] {
+function namingFlagsOf(shares: Shares, directory: string): readonly string[] {
   const { named_directories: named = {}, served_directories: served = {} } = shares;
   const serving = served[directory];
   return [

@@ -344,10 +344,11 @@ test('a removal that loses and stops nothing needs no consent, and shows nothing
   }
 });
 
-test('the list of shares names the services that a removal would stop', async () => {
+test('the list of shares names the services that need them, also stopped ones', async () => {
   const used = await newShare();
   const unused = await newShare();
   const service = await addService(used.node.name);
+  await api(`POST services/${service.replace('service ', '')}/stop`, {});
   const shares: readonly { path: string; used_by: string[] }[] = await api('GET shares');
   const usersOf = ({ path }: typeof used) => shares.find((it) => it.path === path)?.used_by;
   assert.deepEqual([usersOf(used), usersOf(unused)], [[service.replace('service ', '')], []]);
