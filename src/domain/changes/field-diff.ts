@@ -29,6 +29,25 @@ export function diffFields(before: object | undefined, after: object | undefined
 
 export const hiddenValue = '(hidden)';
 
+/** A shorter value of a secret occurs in other texts by chance. */
+export const secretLengthMin = 4;
+
+/** Replaces each occurrence of the secret values with `hiddenValue`. */
+export function withoutSecrets(
+  changes: readonly FieldChange[],
+  values: readonly string[],
+): FieldChange[] {
+  // A value that is part of a longer one must not keep the rest of that one visible.
+  const forms = values
+    .map((value) => value.trim())
+    .filter((value) => value.length >= secretLengthMin)
+    .flatMap((value) => [value, JSON.stringify(value).slice(1, -1)])
+    .toSorted((a, b) => b.length - a.length);
+  const hide = (text: string | null) =>
+    text && forms.reduce((result, form) => result.replaceAll(form, hiddenValue), text);
+  return changes.map((it) => ({ ...it, before: hide(it.before), after: hide(it.after) }));
+}
+
 /** Hides the values that may be passwords, and the hashes from which a file could be guessed. */
 export function withoutValues(changes: readonly FieldChange[]): FieldChange[] {
   return changes.map(({ field, before, after }) =>

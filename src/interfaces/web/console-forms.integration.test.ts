@@ -174,6 +174,64 @@ test('the editor shows a .env without its secret, and an edit keeps the other li
   assert.partialDeepStrictEqual(spec.env, { TITLE: 'New', TZ: 'Asia/Tokyo' });
 });
 
+test('a secret from .env appears in no response, and keeps a value that has replaced it', async () => {
+  const marked = 'Hunter2Secret';
+  const composeOf = (db: object) => ({
+    'compose.yaml': JSON.stringify({
+      services: {
+        db: { command: ['db'], ...db },
+        web: { command: ['web'], environment: ['TITLE', 'URL=postgres://app:${PW}@db/x'] },
+      },
+      secrets: { pw: { environment: 'PW' } },
+    }),
+  });
+  const files = { ...composeOf({ secrets: ['pw'] }), '.env': `TITLE=Old\nPW=${marked}\n` };
+  const source = () => call('GET', 'projects/shop/source?show_values=true&mask_secrets=true');
+  const versions = async () => [
+    (await call('GET', 'services/shop-db')).version,
+    (await call('GET', 'services/shop-web')).version,
+  ];
+  async function deploy(request: object): Promise<string> {
+    const json = { ...request, show_values: true };
+    const plan = await call('POST', 'projects/plan', json);
+    const applied = await call('POST', 'projects', { ...json, confirmed_losses: plan.losses });
+    const { tasks }: { tasks: { id: string }[] } = await call('GET', 'services/shop-web');
+    const paths = [
+      'projects/shop',
+      'projects/shop/history?show_values=true',
+      'services/shop-web',
+      'services/shop-web/definition',
+      'services/shop-web/debug',
+      'services/shop-web/history?show_values=true',
+      'secrets',
+      ...tasks.map(({ id }) => `tasks/${id}`),
+    ];
+    const others = await Promise.all(paths.map((path) => call('GET', path)));
+    assert.doesNotMatch(JSON.stringify([plan, applied, await source(), others]), /Hunter2|Rotated/);
+    return JSON.stringify(plan.notes);
+  }
+  const edit = async (from: string, to: string) => {
+    const stored = await source();
+    const edited = String(stored.masked_files['.env']).replace(from, to);
+    return await deploy({ ...stored, masked_files: { '.env': edited } });
+  };
+
+  await deploy({ name: 'shop', node: 'nas', files });
+  const { spec } = await call('GET', 'services/shop-web');
+  assert.deepEqual([spec.env, Object.values(spec.secrets)], [{ TITLE: 'Old' }, ['URL']]);
+
+  await call('POST', 'secrets', { name: 'shop_pw', value: 'Rotated55' });
+  assert.match(await edit('Old', 'New'), /shop_pw was replaced in the cluster/);
+  assert.deepEqual(await versions(), [1, 2]);
+  await edit('New', 'Newer');
+  assert.deepEqual(await versions(), [1, 3]);
+  await edit('<hidden>', 'Rotated66');
+  assert.deepEqual(await versions(), [2, 4]);
+
+  await deploy({ ...(await source()), files: composeOf({}) });
+  assert.equal((await source()).masked_files['.env'], 'TITLE=Newer\nPW=<hidden>\n');
+});
+
 test('the list shows neither traffic nor GPU load for a node that is offline', async () => {
   const pc = new TestWorker(cluster, await cluster.join('pc'));
   const listed = () => inventoryNodeView(cluster.nodeDirectory.find('pc'), () => assert.fail());

@@ -100,7 +100,7 @@ function boundDirectory(input: PlacedDeployment, nodeId: string): string | undef
 }
 
 function isOutside(
-  { deps, scope, project, caller }: DeploymentInput,
+  { deps, scope, project, caller, secrets }: DeploymentInput,
   kind: 'secret' | 'volume' | 'service',
   name: string,
 ): boolean {
@@ -117,8 +117,9 @@ function isOutside(
       return false;
     // A file could otherwise claim a well-known name, and receive the value that someone sets later.
     const keys = [...(scope.project.root.get('secrets')?.entries().keys() ?? [])];
-    if (value === undefined || !keys.some((key) => resourceName(project.name, key) === name))
-      return true;
+    const isOwn =
+      secrets.derived.has(name) || keys.some((key) => resourceName(project.name, key) === name);
+    if (value === undefined || !isOwn) return true;
     return found !== undefined && !deps.secrets.holds(name, value);
   }
   if (kind === 'volume' && scope.externalVolumes.has(name)) return true;

@@ -1,7 +1,12 @@
 /** Compares a deployment with the stored project. These functions only read. */
 
 import { allows } from '../../../domain/changes/allow.ts';
-import { diffFields, hiddenValue, withoutValues } from '../../../domain/changes/field-diff.ts';
+import {
+  diffFields,
+  hiddenValue,
+  withoutSecrets,
+  withoutValues,
+} from '../../../domain/changes/field-diff.ts';
 import { droppedVolumes, volumeLoss } from '../../../domain/changes/spec-changes.ts';
 import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -16,6 +21,7 @@ import { anonymousVolumeName } from '../../services/projects/model/names.ts';
 import { isSameProject } from '../../services/projects/model/project.ts';
 import type { ProjectPlanView } from '../api.ts';
 import type { PlacedDeployment } from './deployment-input.ts';
+import { sourceWithSecrets } from './deployment-secrets.ts';
 import {
   mergedSource,
   openSource,
@@ -23,6 +29,7 @@ import {
   type StoredSource,
   serviceSettingsOf,
   sourceOf,
+  withEarlierSecrets,
 } from './source.ts';
 
 export function plannedServices(
@@ -112,7 +119,7 @@ function changesOf(
     })),
   ];
   const showsValues = operations.views.showsValues(input.caller, [next], input.request.show_values);
-  return showsValues ? changes : withoutValues(changes);
+  return showsValues ? withoutSecrets(changes, input.secrets.hidden) : withoutValues(changes);
 }
 
 /** A deployment since the client has read the files. The time keeps a confirmation from covering the next. */
@@ -182,7 +189,10 @@ export function sourceToStore(input: PlacedDeployment): StoredSource {
     ({ node, location }) =>
       location !== undefined || (node.id === origin?.node_id && input.hosts?.has(node.id)),
   );
-  const own = sourceOf(usesOrigin ? input.request : withoutOrigin, input.scope, input.declared);
+  const own = withEarlierSecrets(
+    sourceOf(usesOrigin ? input.request : withoutOrigin, input.scope, input.declared),
+    sourceWithSecrets(input.deps, services.findProject(name)),
+  );
   const earlier = openSource(input.deps, services.findProject(name));
   const covered = [...input.scope.drafts.values(), ...obsoleteServices(input)].map((it) => it.name);
   const isPartial = services.inProject(name).some((it) => !covered.includes(it.name));

@@ -18,6 +18,7 @@ import { shareNetworks } from '../model/shared-networks.ts';
 import type { Draft, Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
 import { skipOthers, translateProject } from '../model/translate/translate.ts';
+import { type DeploymentSecrets, settleSecrets } from './deployment-secrets.ts';
 import type { ImageChoice } from './images.ts';
 import type { ProjectDeps } from './project-deps.ts';
 import { openSource, type StoredSource, withStoredValues } from './source.ts';
@@ -50,6 +51,7 @@ export interface DeploymentInput {
   /** See `shareNetworks`. */
   readonly joinedNetworks: readonly AccessItem[];
   readonly declared: StoredSource['declared'];
+  readonly secrets: DeploymentSecrets;
 }
 
 export interface PlacedDeployment extends DeploymentInput {
@@ -96,6 +98,7 @@ export function translateDeployment(
     scale: request.scale,
     skipsDependencies: request.no_deps,
   });
+  const secrets = settleSecrets(deps, scope);
   if (restored) applyRunningVersions(scope, restored);
   const { project } = scope;
   const known = deps.services.findProject(project.name);
@@ -110,12 +113,7 @@ export function translateDeployment(
     ...((project.isNameDerived || isEdit || restored?.isNameDerived) && { directory }),
   };
   const drafts = [...scope.drafts.values()];
-  // Other work may use an existing external secret, so only missing ones are restored.
-  for (const { name: secret, value } of restored?.secrets ?? []) {
-    const isUsed = drafts.some(({ spec }) => Object.hasOwn(spec.secrets ?? {}, secret));
-    if (isUsed && (scope.secretOrigins.has(secret) || !deps.secrets.find(secret)))
-      scope.secrets.set(secret, value);
-  }
+  if (restored) restoreSecrets(deps, scope, secrets, restored);
   const declared: StoredSource['declared'] = Object.fromEntries(
     drafts.map(({ key, options }) => [key, { ...options }]),
   );
@@ -145,6 +143,7 @@ export function translateDeployment(
     deployedFrom: home && !project.isNameDerived ? (known?.deployedFrom ?? home) : directory,
     owner,
     joinedNetworks,
+    secrets,
     declared,
     restored,
   };
@@ -178,6 +177,22 @@ function applyRunningVersions(scope: Scope, { running, layout }: Restored): void
   }
   // The files still define a service that was removed on its own.
   if (running.size > 0) skipOthers(scope, [...running.keys()]);
+}
+
+/** Other work may use an existing external secret, so only missing ones are restored. */
+function restoreSecrets(
+  deps: ProjectDeps,
+  scope: Scope,
+  { derived }: DeploymentSecrets,
+  restored: Restored,
+): void {
+  for (const { name, value } of restored.secrets) {
+    const isUsed = scope.drafts
+      .values()
+      .some(({ spec }) => Object.hasOwn(spec.secrets ?? {}, name));
+    const isOwn = scope.secretOrigins.has(name) || derived.has(name);
+    if (isUsed && (isOwn || !deps.secrets.find(name))) scope.secrets.set(name, value);
+  }
 }
 
 function keepInSandbox(drafts: readonly Draft[]): void {

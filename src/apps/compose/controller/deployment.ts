@@ -264,6 +264,7 @@ export class Deployment {
         known?.secrets.filter((one) => secrets.find(one)),
         this.#input.scope.secrets.keys(),
       ),
+      secretDigests: this.#input.secrets.digests,
       volumes: union(existing(known?.volumes), own),
       copies: union(
         existing(known?.copies),

@@ -11,7 +11,6 @@ import type { Call } from '../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
-import { historyView } from '../../services/controller/views.ts';
 import {
   type ServiceRecord,
   type ServiceState,
@@ -81,9 +80,10 @@ export class ProjectOperations {
     history: ({ id, show_values: wantsValues }, { caller }) => {
       const { services, operations } = this.#deps;
       const project = this.#findAuthorised(caller, id);
-      return historyView(
+      return operations.views.history(
         services.historyOf({ name: id, project }),
         operations.views.showsValues(caller, [project, ...services.inProject(id)], wantsValues),
+        id,
       );
     },
     // The YAML parser is loaded on first use, because most controllers never need it.

@@ -111,7 +111,7 @@ export function sourceOf(
   };
 }
 
-/** The services that are not deployed again still have their secrets in the text. */
+/** A value stays secret although no service of this deployment uses it. */
 function keepingSecrets(earlier: StoredText | undefined, next: StoredText): StoredText {
   if (earlier?.kind !== 'secret') return next;
   const { text } = next;
@@ -121,6 +121,21 @@ function keepingSecrets(earlier: StoredText | undefined, next: StoredText): Stor
   return { text, kind: 'secret', secretVariables };
 }
 
+/** Marks the texts that have contained secrets in the earlier source. */
+export function withEarlierSecrets(
+  next: StoredSource,
+  earlier: StoredSource | undefined,
+): StoredSource {
+  const texts = (key: 'files' | 'variables') =>
+    Object.fromEntries(
+      Object.entries(next[key]).map(([name, it]) => [
+        name,
+        keepingSecrets(earlier?.[key][name], it),
+      ]),
+    );
+  return { ...next, files: texts('files'), variables: texts('variables') };
+}
+
 /** The source after a deployment that leaves some of the project's services as they are. */
 export function mergedSource(earlier: StoredSource, next: StoredSource): StoredSource {
   const a = earlier.options;
@@ -128,13 +143,7 @@ export function mergedSource(earlier: StoredSource, next: StoredSource): StoredS
   const union = (one: readonly string[] = [], other: readonly string[] = []) => [
     ...new Set([...one, ...other]),
   ];
-  const texts = (key: 'files' | 'variables') => {
-    const own = Object.entries(next[key]).map(([name, it]): [string, StoredText] => [
-      name,
-      keepingSecrets(earlier[key][name], it),
-    ]);
-    return { ...earlier[key], ...Object.fromEntries(own) };
-  };
+  const marked = withEarlierSecrets(next, earlier);
   const options = {
     ...b,
     services: a.services && b.services && union(a.services, b.services),
@@ -145,8 +154,8 @@ export function mergedSource(earlier: StoredSource, next: StoredSource): StoredS
   };
   return {
     options: Object.fromEntries(Object.entries(options).filter(([, value]) => isSet(value))),
-    files: texts('files'),
-    variables: texts('variables'),
+    files: { ...earlier.files, ...marked.files },
+    variables: { ...earlier.variables, ...marked.variables },
     secrets: union(earlier.secrets, next.secrets).toSorted(),
     declared: { ...earlier.declared, ...next.declared },
   };

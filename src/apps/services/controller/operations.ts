@@ -28,7 +28,7 @@ import { ServiceImages } from './images.ts';
 import type { ServiceOperationsDeps } from './operations-deps.ts';
 import { requestReplicaFiles } from './replica-files.ts';
 import { ServiceValidation, scaled } from './validation.ts';
-import { historyView, ServiceViews } from './views.ts';
+import { ServiceViews } from './views.ts';
 
 /** A validated change. Nothing may be awaited between its validation and `save`. */
 interface Change {
@@ -107,7 +107,8 @@ export class ServiceOperations {
       const entries = this.#deps.services
         .historyOf(service)
         .filter((entry) => entry.service === service.name && entry.at >= service.createdAt);
-      return historyView(entries, this.views.showsValues(caller, [service], wantsValues));
+      const showsValues = this.views.showsValues(caller, [service], wantsValues);
+      return this.views.history(entries, showsValues, service.project?.name);
     },
     plan: async (request, { caller }) => {
       const { service } = (await this.validation.prepare({ ...request, isPlan: true }, caller))();

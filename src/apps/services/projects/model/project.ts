@@ -18,6 +18,8 @@ export interface ProjectRecord extends ComposeProject, Owned {
   readonly nodeId: string | null;
   /** The secrets and volumes that deployments of the project have defined, except external ones. */
   readonly secrets: readonly string[];
+  /** By name, a digest of the value that the files last gave each secret. The secret may have another. */
+  readonly secretDigests?: Readonly<Record<string, string>>;
   readonly volumes: readonly string[];
   /** The volumes that are read-only copies of directories, and so hold no data of their own. */
   readonly copies: readonly string[];
