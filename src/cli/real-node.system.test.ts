@@ -436,7 +436,7 @@ test('undeclared output files can be fetched from the node and are deleted with 
     .map((attempts) => join(attempts, 'ended', `${id}.1`))
     .find(existsSync);
   assert.ok(kept);
-  assert.equal((await muster(`tasks remove ${id}`)).code, 0);
+  assert.equal((await muster(`tasks remove ${id} --accept-loss`)).code, 0);
   await until('the node has deleted the files', () => !existsSync(kept));
 });
 

@@ -119,6 +119,7 @@ class Worker {
     const task: RequestedSpec = {
       name: program.name,
       replace_after_ms: 5000,
+      output_changes: !spec.outputs?.length,
       ...spec,
       command: ['sh', '-c', run],
       ports: { calls: {} },

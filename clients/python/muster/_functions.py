@@ -126,7 +126,8 @@ class Worker:
             "MUSTER_WORKER_TOKEN": self._token,
             "MUSTER_WORKER_MEMORY": str(spec.get("resources", {}).get("memory_bytes", 0)),
         }
-        defaults = {"name": program_name(), "ports": {"calls": {}}, "replace_after_ms": 5000}
+        defaults: dict[str, Any] = {"name": program_name(), "ports": {"calls": {}}, "replace_after_ms": 5000}
+        defaults["output_changes"] = not spec.get("outputs")
         body = {**defaults, **spec, **excluding(spec, excluded), "env": env, "command": _packages.worker_command(spec)}
         #: The worker's task, as of the last check.
         self.task: dict[str, Any] = submit(body)
@@ -606,10 +607,10 @@ class Functions:
             if error.code == "NOT_FOUND":
                 return None
             raise
-        examples = task.get("undeclared_files", {}).get("examples")
+        examples = [it["path"] for it in task["outputs"]] or task.get("undeclared_files", {}).get("examples")
         if not examples:
             return None
         return (
-            f"files that remote calls wrote, such as {examples[0]!r}, stay on the node for up to a day; "
+            f"files that remote calls wrote, such as {examples[0]!r}, stay in the cluster; "
             f"download them with: muster fetch {task['id']} --all"
         )

@@ -129,31 +129,82 @@ test('a job array pauses at the quota, also after a restart, and continues when 
   assert.equal(code, 0);
 });
 
-test('the stdout of the other items is printed if a node has deleted a long one', async () => {
+test('a long stdout outlives the log on its node, and needs no consent once it has been read', async () => {
   const id = await succeed('run -d --array 1-3', 'yes $MUSTER_INDEX | head -c 20000');
   await succeed(`tasks wait ${id}`);
   const { id: taskId } = JSON.parse(await succeed(`tasks show ${id}.2 --format json`));
   await deleteLog(taskId);
-  for (const line of [`logs ${id}`, `logs ${id} --follow`]) {
-    const { code, stdout, stderr } = await muster(line);
-    assert.deepEqual([code, stdout.length, stdout.includes('2')], [1, 40_000, false]);
-    assert.match(stderr, new RegExp(`the stdout of 1 item is missing.*${id}\\.2\\b`, 's'));
-  }
-  const last = await muster(`logs ${id}.2 --lines 9000`);
-  assert.match(last.stderr, /lines are missing: the start of this output is no longer stored/);
-  assert.equal(last.stdout, '2\n'.repeat(4096));
+  assert.equal((await muster(`logs ${id}.2 --lines 9000`)).stdout, '2\n'.repeat(9000));
+  assert.match((await muster(`rm ${id} --yes`)).stderr, /3 tasks.*exists nowhere else/s);
+  assert.equal((await muster(`logs ${id}`)).stdout.length, 60_000);
+  await succeed(`rm ${id} --yes`);
 });
 
-test('a result is reused only while its long stdout can be read', async () => {
+test('each way to read the stdout of a task confirms it', async () => {
+  const script = 'seq 100000';
+  for (const flags of ['', ' --follow']) {
+    const id = await succeed('run -d', script);
+    await succeed(`tasks wait ${id}`);
+    assert.equal((await muster(`tasks remove ${id}`)).code, 1);
+    assert.equal((await succeed(`logs ${id}${flags}`)).split('\n').length, 100_000);
+    await succeed(`tasks remove ${id}`);
+  }
+  for (const flags of ['', ' --retries 1']) {
+    await succeed(`run --no-stdin --name piped${flags}`, script);
+    await succeed('tasks remove piped');
+  }
+});
+
+test('the stdout of the other items is printed if one is gone, and a retry recreates it', async () => {
+  const id = await succeed('run -d --array 4-6', 'yes $MUSTER_INDEX | head -c 20000');
+  await succeed(`tasks wait ${id}`);
+  await deleteLog(JSON.parse(await succeed(`tasks show ${id}.5 --format json`)).id);
+  await lose('5\n'.repeat(10_000).trim());
+  for (const line of [`logs ${id}`, `logs ${id} --follow`]) {
+    const { code, stdout, stderr } = await muster(line);
+    assert.deepEqual([code, stdout.length, stdout.includes('5')], [1, 40_000, false]);
+    assert.match(stderr, new RegExp(`the stdout of 1 item is missing.*${id}\\.5\\b`, 's'));
+  }
+  const last = await muster(`logs ${id}.5 --lines 9000`);
+  assert.match(last.stderr, /lines are missing: the start of this output is no longer stored/);
+  assert.equal(last.stdout, '5\n'.repeat(4096));
+  await succeed(`tasks retry ${id}`);
+  assert.equal((await muster(`logs ${id} --follow`)).stdout.length, 60_000);
+});
+
+test('a result is reused only while its long stdout is stored', async () => {
   const run = () => muster('run --no-stdin --reuse --name long', 'yes | head -c 20000');
   const latest = async () => JSON.parse(await succeed('tasks show long --format json'));
   await run();
   const { id } = await latest();
-  await run();
-  assert.equal((await latest()).reused_from, id);
   await deleteLog(id);
   assert.equal((await run()).stdout.length, 20_000);
+  assert.equal((await latest()).reused_from, id);
+  await lose('y\n'.repeat(10_000).trim());
+  assert.equal((await run()).stdout.length, 20_000);
   assert.equal((await latest()).reused_from, undefined);
+});
+
+test('at the quota, stdout stays on its node, and an output waits and names the holder', async () => {
+  const user = { MUSTER_API_KEY: await succeed('keys create --name hoarder --role submitter -q') };
+  const write = (size: string) => `head -c ${size} /dev/urandom`;
+  const hoard = await succeed('run -d', `${write('6M')} > out`, user);
+  await succeed(`tasks wait ${hoard}`);
+
+  const piped = await succeed('run -d', write('4M'), user);
+  await succeed(`tasks wait ${piped}`);
+  assert.match(await succeed('status'), new RegExp(`1 task only on .* show ${piped}`));
+  assert.equal((await muster(`logs ${piped}`, '', user)).stdoutBytes.length, 4 << 20);
+  assert.doesNotMatch(await succeed('status'), /only on/);
+
+  const waiting = await succeed('run -d', `${write('4M')} > out`, user);
+  const reason = await until('the task names the holder', async () => {
+    const task = JSON.parse(await succeed(`tasks show ${waiting} --format json`));
+    return String(task.reason).includes(hoard) ? String(task.reason) : undefined;
+  });
+  assert.match(reason, new RegExp(`^waiting for space .* muster fetch ${hoard} --follow$`));
+  await succeed(/muster (rm [^,]+)/.exec(reason)?.[1] ?? '', '', user);
+  await succeed(`tasks wait ${waiting}`);
 });
 
 test('the files of a failed item arrive, what they replace is kept, and fetch names the item', async () => {

@@ -177,7 +177,7 @@ function defineChanging(tasks: MusterCommand, run: Run): void {
     ['muster tasks remove $(muster tasks list --state failed -q)', 'all failed tasks'],
   ])
     .alias('delete')
-    .option('--accept-loss', 'also delete outputs that have never been fetched')
+    .option('--accept-loss', 'also delete results that have never been fetched')
     .remoteAction(run(async () => (await actions()).deleteTasks));
 
   defineRetry(tasks, run);

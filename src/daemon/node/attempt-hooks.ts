@@ -18,6 +18,7 @@ import { progressHook } from '../../core/worker/node/hooks/progress.ts';
 import { setupHook } from '../../core/worker/node/hooks/setup.ts';
 import { type ShortageDeps, shortageHook } from '../../core/worker/node/hooks/shortage.ts';
 import { stdinHook } from '../../core/worker/node/hooks/stdin.ts';
+import { stdoutHook } from '../../core/worker/node/hooks/stdout.ts';
 import { syncHook } from '../../core/worker/node/hooks/sync.ts';
 import { undeclaredFilesHook } from '../../core/worker/node/hooks/undeclared-files.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -78,6 +79,7 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     healthHook(deps),
     progressHook(deps),
     shortageHook(deps),
+    stdoutHook(deps),
     outputsHook(deps),
     originalsHook(deps),
     regionOutputsHook(deps),
