@@ -10,7 +10,10 @@ import re
 import shutil
 from pathlib import Path
 
-_BY_PRODUCT = re.compile(r"(^|/)(\.|__pycache__(/|$))")
+_MACHINE_LOCAL = re.compile(
+    r"(^|/)((?i:\.(\.|git|hg|svn|jj|ssh|envrc|direnv|vscode|idea|venv|tox|nox|cache|\w+_cache|ipynb_checkpoints"
+    r"|muster(-\d+)?))|__pycache__|node_modules)(/|$)"
+)
 
 
 def is_own_directory(name: str) -> bool:
@@ -33,7 +36,7 @@ def is_own_file(name: str) -> bool:
 
 
 def is_by_product(path: str) -> bool:
-    return _BY_PRODUCT.search(path) is not None
+    return path.startswith(".") or _MACHINE_LOCAL.search(path) is not None
 
 
 class LocalDirectory:

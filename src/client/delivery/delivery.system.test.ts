@@ -30,11 +30,11 @@ interface Case {
 const many = Object.fromEntries(Array.from({ length: 2600 }, (_, at) => [`d/${at + 1}`, '']));
 
 const cases: Readonly<Record<string, Case>> = {
-  'files arrive where they were written, and hidden ones stay on the node': {
+  'files arrive where they were written, and by-products stay on the node': {
     before: {},
     script:
       'mkdir -p a/.b __pycache__; echo 1 >a/x; echo 2 >a/.b/y; echo 3 >.z; : >__pycache__/c; ln -s a/x l',
-    after: { 'a/x': '1\n', l: '-> a/x' },
+    after: { 'a/x': '1\n', 'a/.b/y': '2\n', l: '-> a/x' },
   },
   'a failed task’s file arrives, and what it replaces is kept': {
     before: { report: 'pass' },

@@ -411,7 +411,13 @@ export class ProcessWorkFiles implements WorkFiles {
 
   async collectChanges(key: WorkWithInputs, skipped: readonly string[]) {
     const extractedTrees = await this.#extractedTrees(key);
-    const query = { skipped, extractedTrees, hasEnvironment: key.spec.setup !== undefined };
+    const names = key.spec.inputs?.map(({ path }) => path.split('/', 1).join());
+    const query = {
+      skipped,
+      listed: [...new Set(names)],
+      extractedTrees,
+      hasEnvironment: key.spec.setup !== undefined,
+    };
     const found = await this.#inWork(key, (process, work) =>
       process.channel.call('collectChanges', { ...query, work, aliases: aliasesOf(process, work) }),
     );

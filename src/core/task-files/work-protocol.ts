@@ -169,6 +169,8 @@ export const workProtocol = {
       work: Name,
       aliases: Texts,
       skipped: Texts,
+      /** The first names in the paths of the listed inputs. */
+      listed: Texts,
       extractedTrees: Type.Array(Name),
       hasEnvironment: Type.Boolean(),
     }),

@@ -19,13 +19,20 @@ export function outputPatternsOf(spec: {
   return [...(spec.outputs ?? []), ...(spec.output_changes ? ['.'] : [])];
 }
 
+/** Local programs such as Git and editors execute what is below these names, or use it as a cache. */
+const protectedName =
+  /(^|\/)\.(\.|git|hg|svn|jj|ssh|envrc|direnv|vscode|idea|venv|tox|nox|cache|\w+_cache|ipynb_checkpoints|muster(-\d+)?)(\/|$)/i;
+const environmentName = /(^|\/)(__pycache__|node_modules)(\/|$)/;
+
+/** Whether a path is in a repository, an environment or a cache. No project includes such files. */
+export const isMachineLocal = (path: string): boolean =>
+  protectedName.test(path) || environmentName.test(path);
+
 /**
- * Whether a path is hidden or in Python's cache. Programs write such files as a side effect, and local
- * programs such as Git and shells execute hidden files, so these are results only if they are declared.
+ * Whether programs write such a file as a side effect, so that it is a result only if it is declared.
+ * That includes the hidden entries at the top of a task's directory, but not those further down.
  */
-export function isByProduct(path: string): boolean {
-  return /(^|\/)(\.|__pycache__(\/|$))/.test(path);
-}
+export const isByProduct = (path: string): boolean => path.startsWith('.') || isMachineLocal(path);
 
 /** Whether a directory has at least the access that `mkdir` gives under the umask of tasks. */
 export const isOpenDirectory = (mode: number): boolean => (mode & 0o055) === 0o055;

@@ -71,6 +71,7 @@ export const Original = Type.Object({
   /** See `fingerprintOf`. */
   fingerprint: Type.String(),
   mode: Type.Integer(),
+  sizeBytes: Type.Optional(Type.Integer()),
   /** `displaced` means that an entry of another type is now at this path, or at one of its parents. */
   fate: Type.Union([Type.Literal('changed'), Type.Literal('removed'), Type.Literal('displaced')]),
 });

@@ -137,6 +137,12 @@ export const taskLimits = {
    * task with more fails, and its files stay on its node.
    */
   originalsBytesMax: 320 << 10,
+  /** How long `.muster` keeps a local file that a task has removed, and a result that was set aside. */
+  removedFilesKeptMs: 30 * 24 * 3_600_000,
+  /** The project that a command gets without a flag. For a larger one, the user must choose what to send. */
+  projectBytesMax: 256 << 20,
+  /** Like `projectBytesMax`, for the number of its files and directories. */
+  projectFilesMax: 20_000,
   /**
    * Output files per task. If there are more, none is stored and the task fails with that reason.
    */

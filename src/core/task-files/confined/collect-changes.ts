@@ -4,7 +4,11 @@
  */
 import { lstat } from 'node:fs/promises';
 import { join } from 'node:path/posix';
-import { isByProduct, isOpenDirectory } from '../../../domain/tasks/changed-files.ts';
+import {
+  isByProduct,
+  isMachineLocal,
+  isOpenDirectory,
+} from '../../../domain/tasks/changed-files.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { localPath } from '../../../lib/byte-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -18,11 +22,13 @@ const visitedMax = 2 * taskLimits.syncEntriesMax + foundMax;
 /**
  * See `WorkFiles.collectChanges`.
  * @param isPlaced Whether an entry is as the node has placed it from a tree.
+ * @param isSent Whether the task has received an entry with this name at the top of its directory.
  */
 export async function collectChanges(
   tree: WorkTree,
   skipped: ReadonlySet<string>,
   isPlaced: (path: string) => boolean,
+  isSent: (name: string) => boolean,
 ): Promise<readonly ProducedFile[]> {
   const { uid } = await lstat(tree.root);
   const found: ProducedFile[] = [];
@@ -40,7 +46,8 @@ export async function collectChanges(
     for await (const { name, isDirectory, isLink } of listEntries(local)) {
       if (++visited > visitedMax) throw tooManyFiles();
       const path = join(directory, name);
-      if (isByProduct(name) || skipped.has(path)) continue;
+      if (isMachineLocal(name) || skipped.has(path)) continue;
+      if (directory === '' && isByProduct(name) && !isSent(name)) continue;
       if (isDirectory) directories.push(path);
       else if (name !== '' && isPlaced(path)) continue;
       else await add(path, isLink ? await linkAt(tree, path) : {});

@@ -43,7 +43,13 @@ export async function compareSnapshot(
       const fate = absenceOf(path, kindOf(stats)) ?? 'changed';
       if (fate === 'changed' && stats.isDirectory()) return true;
       const fingerprint = await fingerprintAt(bytePath(tree, bytes), stats);
-      originals.set(path, { path, fingerprint, mode: stats.mode & 0o777, fate });
+      originals.set(path, {
+        path,
+        fingerprint,
+        mode: stats.mode & 0o777,
+        sizeBytes: stats.size,
+        fate,
+      });
       return true;
     });
   return [...originals.values()];

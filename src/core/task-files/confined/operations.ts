@@ -147,13 +147,21 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
         return createdAt === undefined ? { ...file, isUnchanged: file.path === file.source } : [];
       });
     },
-    async collectChanges({ work, aliases, skipped, extractedTrees, hasEnvironment }) {
+    async collectChanges({ work, aliases, skipped, listed, extractedTrees, hasEnvironment }) {
       const directory = lent(work);
       const environments = hasEnvironment ? environmentRoots(cache) : [];
       const isSynced = syncedTest(directory, extractedTrees);
       const isPlaced = (path: string) =>
         isSynced(path) || environments.some((tree) => isAsInTree(directory, path, tree));
-      const files = await collectChanges({ root: directory, aliases }, new Set(skipped), isPlaced);
+      const isSent = (name: string) =>
+        listed.includes(name) ||
+        extractedTrees.some((tree) => isTaken(`${cache.root}${tree}/files`, name));
+      const files = await collectChanges(
+        { root: directory, aliases },
+        new Set(skipped),
+        isPlaced,
+        isSent,
+      );
       // The client needs the new time of such a file.
       return files.map((file) =>
         isRewritten(directory, extractedTrees, file.source) ? { ...file, isUnchanged: true } : file,

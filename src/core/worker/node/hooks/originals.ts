@@ -68,6 +68,7 @@ async function findOriginals(
         path: input.path,
         fingerprint: fingerprintOf(input),
         mode: input.mode ?? 0o644,
+        sizeBytes: input.size_bytes,
         fate: 'changed',
       }),
     );

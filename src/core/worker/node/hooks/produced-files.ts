@@ -2,7 +2,11 @@
 
 import { posix } from 'node:path';
 import type { Assignment } from '../../../../domain/tasks/assignment.ts';
-import { isByProduct, isOpenDirectory } from '../../../../domain/tasks/changed-files.ts';
+import {
+  isByProduct,
+  isMachineLocal,
+  isOpenDirectory,
+} from '../../../../domain/tasks/changed-files.ts';
 import { isRegularFile } from '../../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
@@ -90,10 +94,12 @@ async function changedFiles(
   const skipped = foreignPathsOf(spec);
   if (report.files) {
     const paths = [...report.files, ...(spec.inputs ?? [])].map(({ path }) => path);
+    const isSent = (path: string) =>
+      !isMachineLocal(path) && spec.inputs?.some((it) => it.path === path);
     const isLeaf = (path: string) => !paths.some((other) => other.startsWith(`${path}/`));
     return report.files
       .filter(({ path, mode }) => isLeaf(path) || !isOpenDirectory(mode))
-      .filter(({ path }) => !isByProduct(path) && !skipped.includes(path))
+      .filter(({ path }) => (!isByProduct(path) || isSent(path)) && !skipped.includes(path))
       .map(foundOf);
   }
   const isInput = inputTest(spec, report);
