@@ -4,7 +4,7 @@
  *
  * A result is in the controller's blob store or, if it could not be stored, on the task's node.
  */
-import type { AttemptOutcome } from './outcome.ts';
+import type { AttemptOutcome, OutputTail } from './outcome.ts';
 
 export interface TaskResult {
   /** Identifies the result in the record of downloads. An output has its position in `outputs`. */
@@ -45,6 +45,18 @@ export function resultsOf(outcome: Outcome): readonly TaskResult[] {
 /** The blobs of the results that the controller stores. */
 export function resultBlobsOf(outcome: Outcome): readonly NonNullable<TaskResult['blob']>[] {
   return resultsOf(outcome).flatMap(({ blob }) => blob ?? []);
+}
+
+/** Whether the controller has received everything that the task has produced, apart from by-products. */
+export function isWhollyStored(outcome: AttemptOutcome | null): boolean {
+  const { stdout, only_on_node: onNode, changed_files: changes } = outcome ?? {};
+  const hasStdout = stdout === undefined || stdout.sha256 !== undefined || isWholeTail(stdout);
+  return hasStdout && onNode === undefined && changes?.problem === undefined;
+}
+
+/** Whether the tail is all that the attempt wrote to the stream. */
+export function isWholeTail({ size_bytes: sizeBytes, tail_base64: tail }: OutputTail): boolean {
+  return Buffer.byteLength(tail, 'base64') >= sizeBytes;
 }
 
 /** The command that downloads a kind of result of a task or job array, and confirms it. */

@@ -107,7 +107,7 @@ export function largestHoldings(parts: Iterable<Holding>): readonly Holding[] {
 /** Names the holder of the space for which `owner` waits, and the commands that free that space. */
 export function holdingAdvice({ work, kind, owner: holder }: Holding, owner: string): string {
   const subject = holder === owner ? work : `${work}, which belongs to ${displayName(holder)},`;
-  return `${subject} has the most unfetched results; discard them with: muster tasks remove ${work} --accept-loss, or download them with: ${fetchCommand(kind, work)} --follow`;
+  return `${subject} has the most unfetched results; discard them with: muster rm ${work} --accept-loss, or download them with: ${fetchCommand(kind, work)} --follow`;
 }
 
 /**

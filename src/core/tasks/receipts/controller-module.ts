@@ -7,7 +7,7 @@ import { type ReceiptDeps, ReceiptOperations } from './controller/operations.ts'
 import { Reuse, type ReuseDeps } from './controller/reuse.ts';
 
 type Deps = Pick<ReceiptDeps, 'access' | 'tasks' | 'enrolment'> &
-  Pick<ReuseDeps, 'accountOf' | 'fileSize' | 'hasWholeStdout' | 'receivedSha256' | 'onLookup'> & {
+  Pick<ReuseDeps, 'accountOf' | 'fileSize' | 'receivedSha256' | 'onLookup'> & {
     readonly links: Links;
   };
 

@@ -7,12 +7,14 @@ import type {
   OutputTail,
 } from '../../../domain/tasks/outcome.ts';
 import { notStarted } from '../../../domain/tasks/reasons.ts';
+import { isWholeTail } from '../../../domain/tasks/results.ts';
 import type { SmallFile } from '../../../execution/model/small-files.ts';
 import type { DriverExit } from '../../../execution/ports.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type {
   AttemptDirectories,
   ExitSummary,
+  RetainedParts,
   WrittenFiles,
 } from '../../task-files/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../task-files/ports/work-files.ts';
@@ -86,7 +88,7 @@ export async function readReport(
   return {
     failure,
     isSuccess: exit.exitCode === 0 && failure === undefined && !isUnfinished,
-    isOutputComplete: readError === undefined && isComplete(stdout) && isComplete(stderr),
+    isOutputComplete: readError === undefined && isWholeTail(stdout) && isWholeTail(stderr),
     keepsWork: false,
     written,
     ...(files && { files }),
@@ -113,23 +115,40 @@ export function withReason(report: AttemptReport, reason: string): AttemptReport
   return { ...report, outcome: { ...report.outcome, reason: reason.slice(0, reasonLengthMax) } };
 }
 
+/** Makes the node keep a result that was not stored, until its owner has fetched or removed it. */
+export function withOnlyCopy(report: AttemptReport, part: 'files' | 'stdout'): AttemptReport {
+  const { outcome, keepsWork } = report;
+  return {
+    ...report,
+    keepsWork: keepsWork || part === 'files',
+    outcome: { ...outcome, only_on_node: { ...outcome.only_on_node, [part]: true } },
+  };
+}
+
 /**
  * Fails a successful attempt whose files could not all be stored, and retains them on the node. Only the
  * first such problem is reported.
+ * @param where `hasResults` is false if the directory holds only by-products and stored files.
  */
 export function withUnstoredFiles(
   report: AttemptReport,
   problem: string,
-  where: { readonly nodeName: string; readonly taskId: string },
+  where: { readonly nodeName: string; readonly taskId: string; readonly hasResults?: boolean },
 ): AttemptReport {
-  if (report.outcome.lacks_outputs) return report;
-  const note = `its files are retained on ${where.nodeName} for a day: muster fetch ${where.taskId}`;
-  const { outcome } = withReason(report, `${problem.slice(0, 3900)}; ${note}`);
+  const kept = where.hasResults === false ? report : withOnlyCopy(report, 'files');
+  if (report.outcome.lacks_outputs) return kept;
+  const note = `its files are retained on ${where.nodeName}: muster fetch ${where.taskId}`;
+  const { outcome } = withReason(kept, `${problem.slice(0, 3900)}; ${note}`);
   return { ...report, keepsWork: true, outcome: { ...outcome, lacks_outputs: true } };
 }
 
-function isComplete({ size_bytes: sizeBytes, tail_base64: tail }: OutputTail): boolean {
-  return Buffer.byteLength(tail, 'base64') === sizeBytes;
+export function retainedPartsOf(report: AttemptReport): RetainedParts {
+  const { outcome, isOutputComplete, keepsWork, written } = report;
+  return {
+    output: !isOutputComplete,
+    work: keepsWork,
+    ...(outcome.undeclared_files && { undeclaredBytes: written.diskBytes }),
+  };
 }
 
 interface Symptoms {

@@ -249,7 +249,7 @@ test('each hook adds to the report of the previous one, which decides what is re
   });
   await rig.assign();
   await rig.exit();
-  const reason = 'first; its files are retained on nas for a day: muster fetch t!';
+  const reason = 'first; its files are retained on nas: muster fetch t!';
   assert.deepEqual(rig.results(), [['failed', reason]]);
   await rig.acknowledge();
   assert.deepEqual(rig.retired, [{ output: false, work: true }]);

@@ -61,7 +61,12 @@ import {
   type Prepared,
   type PreparingAttempt,
 } from './attempt-hook.ts';
-import { type AttemptReport, readReport, reasonLengthMax } from './attempt-report.ts';
+import {
+  type AttemptReport,
+  readReport,
+  reasonLengthMax,
+  retainedPartsOf,
+} from './attempt-report.ts';
 import { HookRunner } from './hook-runner.ts';
 import type { LaunchMounts } from './launch-mounts.ts';
 import { launchSpecOf } from './launch-spec.ts';
@@ -1023,17 +1028,17 @@ export class Worker {
   async #ended(
     attempt: ActiveAttempt,
     directory: string,
-    { outcome, isOutputComplete, keepsWork, written, hasRoom }: AttemptReport,
+    report: AttemptReport,
     { interrupted }: DriverExit,
   ): Promise<void> {
     const { directories, clock, log } = this.#deps;
     const { assignment } = attempt;
+    const { outcome, keepsWork, hasRoom } = report;
     // If the disk is nearly full, delete the working directory now, because storing the result may
     // need space on the same disk.
     if (outcome.outputs === undefined && !keepsWork && !hasRoom)
       await directories.clearWork(directory);
-    const charged = outcome.undeclared_files && { undeclaredBytes: written.diskBytes };
-    attempt.retained = { output: !isOutputComplete, work: keepsWork, ...charged };
+    attempt.retained = retainedPartsOf(report);
     this.#lastActivityAt = clock.wallNow();
     attempt.ended.resolve();
     const { exit_code: exitCode, signal } = outcome;

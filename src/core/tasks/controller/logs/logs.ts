@@ -60,20 +60,6 @@ export class Logs {
     }
   }
 
-  /** Whether the first byte of an ended task's stdout can be read now. */
-  async hasWholeStdout(task: TaskRecord): Promise<boolean> {
-    const reading = new AbortController();
-    let firstOffset: number | undefined;
-    const emit: Emit = async (event) => {
-      if (event.kind === 'output') firstOffset ??= event.offsetBytes;
-      reading.abort();
-    };
-    const range = { attempt: null, follow: false, tailBytes: null, resume: null };
-    const options = { taskId: task.id, streams: ['stdout'] as const, ...range };
-    await this.read(task, options, emit, reading.signal).catch(() => {});
-    return firstOffset === 0;
-  }
-
   /**
    * Like `NodeStreams.receive`, but counts as a reader, so it can also reject with
    * RESOURCE_EXHAUSTED.

@@ -6,8 +6,8 @@
  */
 import { createHash } from 'node:crypto';
 import type { NodeRecord } from '../../../../domain/nodes/node-record.ts';
-import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
+import { isWhollyStored, resultBlobsOf } from '../../../../domain/tasks/results.ts';
 import { toMusterError } from '../../../../lib/errors.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import type { Log } from '../../../../lib/ports/log.ts';
@@ -30,8 +30,6 @@ export interface ReuseDeps {
   nodeOf(nodeId: string | null): NodeRecord | undefined;
   /** Resolves with undefined if the file is not stored. Marks it as recently used. */
   fileSize(sha256: string): Promise<number | undefined>;
-  /** See `Logs.hasWholeStdout`. */
-  hasWholeStdout(task: TaskRecord): Promise<boolean>;
   /** See `Pipelines.digest`. */
   receivedSha256(spec: TaskRecord['spec']): Promise<string>;
   /** When the node's programs last changed, on its own clock. 0 if it is offline or does not report that. */
@@ -107,6 +105,7 @@ export class Reuse {
     const id = await store.document(collection, key);
     const earlier = typeof id === 'string' ? await store.task(id) : undefined;
     if (earlier?.state !== 'completed' || this.#keyOf(earlier) !== key) return null;
+    if (!isWhollyStored(earlier.outcome)) return null;
     // A node may have been removed or marked as untrusted because its results were wrong.
     const node = nodeOf(earlier.nodeId);
     if (node?.state !== 'active' || !isTrustedFor(node, task.spec)) return null;
@@ -114,11 +113,9 @@ export class Reuse {
     const usesNodePrograms = task.spec.image === undefined;
     const startedAt = earlier.outcome?.receipt?.started_at ?? 0;
     if (usesNodePrograms && (await this.#softwareChangedAt(node.id)) > startedAt) return null;
-    for (const { sha256 } of earlier.outcome?.outputs ?? [])
+    for (const { sha256 } of resultBlobsOf(earlier.outcome))
       if ((await fileSize(sha256)) === undefined) return null;
-    const { size_bytes: stdoutBytes = 0 } = earlier.outcome?.stdout ?? {};
-    const isOnNode = stdoutBytes > taskLimits.outputTailBytesMax;
-    return isOnNode && !(await this.#deps.hasWholeStdout(earlier)) ? null : earlier;
+    return earlier;
   }
 
   /** Requests the time once for all lookups that are waiting, which can be thousands. */

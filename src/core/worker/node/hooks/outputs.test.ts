@@ -11,6 +11,8 @@ import { readReport } from '../attempt-report.ts';
 import { TransferTimer } from '../transfer-timer.ts';
 import { outputsHook } from './outputs.ts';
 
+const progress: string[] = [];
+
 /**
  * Collects the outcome of an attempt, by default a successful one. The casts allow partial stubs.
  */
@@ -40,6 +42,7 @@ async function collect(
     },
     timer: new TransferTimer(deps.clock),
     abort,
+    reportProgress: (message: string) => progress.push(message),
   } as unknown as ExitedAttempt;
   const report = await outputsHook(deps).exited?.(attempt, await readReport(deps, attempt));
   assert.ok(report);
@@ -123,6 +126,7 @@ test("an output upload is retried while the controller's disk is full", async ()
   };
   const { outcome } = await collect(deps, new AbortController().signal);
   assert.deepEqual([outcome.outputs?.length, outcome.reason], [1, undefined]);
+  assert.deepEqual(progress, ['waiting for space to store the outputs: the disk is full']);
 });
 
 test('an upload that is being retried does not block daemon shutdown', async () => {

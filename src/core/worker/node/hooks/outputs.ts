@@ -1,8 +1,7 @@
 /** Uploads the output files of an exited attempt to the controller. */
 
 import { buffer } from 'node:stream/consumers';
-import type { Assignment } from '../../../../domain/tasks/assignment.ts';
-import { isOpenDirectory } from '../../../../domain/tasks/changed-files.ts';
+import { isByProduct, isOpenDirectory } from '../../../../domain/tasks/changed-files.ts';
 import {
   isRegularFile,
   omissionsOf,
@@ -14,15 +13,18 @@ import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
 import type { OutputFile } from '../../../../domain/tasks/spec.ts';
 import { MusterError, toMusterError } from '../../../../lib/errors.ts';
 import { packTimes } from '../../../../lib/packed-times.ts';
-import type { Clock } from '../../../../lib/ports/clock.ts';
-import type { Log } from '../../../../lib/ports/log.ts';
 import { forEachConcurrently } from '../../../../lib/slots.ts';
 import type { ControllerFiles } from '../../../../platform/link/ports.ts';
 import type { ProducedFile, WorkFiles } from '../../../task-files/ports/work-files.ts';
-import type { AttemptHook } from '../attempt-hook.ts';
-import { type AttemptReport, withReason, withUnstoredFiles } from '../attempt-report.ts';
-import { isUnreachableError, pauseBeforeRetry } from '../waiting.ts';
+import type { AttemptHook, ExitedAttempt } from '../attempt-hook.ts';
+import {
+  type AttemptReport,
+  withOnlyCopy,
+  withReason,
+  withUnstoredFiles,
+} from '../attempt-report.ts';
 import { type FoundFile, findChanges, findDeclared } from './produced-files.ts';
+import { type RetryDeps, uploadWithRetry } from './upload-retry.ts';
 
 /** The JSON size of one entry in the output list, excluding its path. */
 const listedFileBytes = 155;
@@ -31,18 +33,13 @@ const concurrentFiles = 4;
 /** The entry for the archive of a large set of files. */
 const archive = { path: 'outputs.tar', mode: 0o644 };
 
-interface Deps {
+interface Deps extends RetryDeps {
   readonly workFiles: WorkFiles;
   readonly files: Pick<ControllerFiles, 'storeFile' | 'storeSmallBlob'>;
-  readonly clock: Clock;
-  readonly log: Log;
   nodeName(): string;
 }
 
-interface Upload {
-  readonly assignment: Assignment;
-  readonly abort: AbortSignal;
-}
+type Upload = Pick<ExitedAttempt, 'assignment' | 'abort' | 'reportProgress'>;
 
 export function outputsHook(deps: Deps): AttemptHook {
   return {
@@ -63,7 +60,6 @@ export function outputsHook(deps: Deps): AttemptHook {
         earlier,
         changes?.files ?? [],
       );
-      if (!hasDeclared && problem !== undefined) return withChanges(earlier, problem);
       const sizeBytes = outputs.reduce((sum, file) => sum + file.size_bytes, 0);
       timer.add('outputs', startMs, sizeBytes);
       const report = {
@@ -71,18 +67,31 @@ export function outputsHook(deps: Deps): AttemptHook {
         outcome: { ...noted.outcome, outputs, ...(metadata && { output_metadata: metadata }) },
       };
       if (!report.isSuccess)
-        return problem === undefined ? report : withReason(report, report.failure ?? problem);
+        return problem === undefined
+          ? report
+          : withOnlyCopy(withReason(report, report.failure ?? problem), 'files');
       // In a multi-node job, usually only rank 0 writes the outputs.
       const lacking = problem ?? (rendezvous?.rank ? undefined : missing);
       if (lacking === undefined) return report;
-      return withUnstoredFiles(report, lacking, { nodeName: deps.nodeName(), taskId });
+      const hasResults = problem !== undefined || hasOtherFiles(report);
+      return withUnstoredFiles(report, lacking, { nodeName: deps.nodeName(), taskId, hasResults });
     },
   };
 }
 
 function withChanges(report: AttemptReport, problem: string | undefined): AttemptReport {
   const changes = problem === undefined ? {} : { problem: problem.slice(0, 1000) };
-  return { ...report, outcome: { ...report.outcome, changed_files: changes } };
+  const noted = { ...report, outcome: { ...report.outcome, changed_files: changes } };
+  return problem === undefined ? noted : withOnlyCopy(noted, 'files');
+}
+
+/** Whether the command wrote a file that is not stored. It may be the result under another name. */
+function hasOtherFiles({ written, outcome: { outputs = [] } }: AttemptReport): boolean {
+  const stored = new Set(outputs.map(({ path }) => path));
+  return (
+    written.count > written.files.length ||
+    written.files.some(({ path }) => !stored.has(path) && !isByProduct(path))
+  );
 }
 
 interface StoredOutputs {
@@ -133,17 +142,18 @@ async function storeOutputs(
 /** Adds the stored files to `outputs`. Resolves with the entries, and marks those equal to an input. */
 async function storeEach(
   deps: Deps,
-  { assignment, abort }: Upload,
+  upload: Upload,
   entries: readonly FoundFile[],
   outputs: OutputFile[],
 ): Promise<readonly FoundFile[]> {
+  const { assignment } = upload;
   const { taskId } = assignment;
   const files = entries.filter(isRegularFile);
   const streamOf = (file: FoundFile) => deps.workFiles.stream(assignment, [file], false);
   const stored = new Map<FoundFile, OutputFile>();
   const store = async (file: FoundFile, content?: Buffer) => {
     const sizeBytes = content?.length ?? streamOf(file).sizeBytes;
-    const sha256 = await withRetry(deps, abort, () =>
+    const sha256 = await uploadWithRetry(deps, upload, () =>
       content === undefined
         ? deps.files.storeFile(async () => streamOf(file).body, sizeBytes, taskId)
         : deps.files.storeSmallBlob(content, taskId),
@@ -181,16 +191,17 @@ async function storeEach(
 /** Like `storeEach`, for one archive. */
 async function storePacked(
   deps: Deps,
-  { assignment, abort }: Upload,
+  upload: Upload,
   entries: readonly FoundFile[],
   outputs: OutputFile[],
 ): Promise<readonly FoundFile[]> {
+  const { assignment } = upload;
   // The hash of the archive must not depend on times, or no two runs would have the same result.
   const files = entries.map((file) => ({ ...file, modifiedAt: 0 }));
   const read = () => deps.workFiles.stream(assignment, files, true);
   const { sizeBytes } = read();
   if (sizeBytes > taskLimits.blobBytesMax) throw archiveTooLarge(sizeBytes);
-  const sha256 = await withRetry(deps, abort, () =>
+  const sha256 = await uploadWithRetry(deps, upload, () =>
     deps.files.storeFile(async () => read().body, sizeBytes, assignment.taskId),
   );
   const count = Math.max(1, files.filter(isRegularFile).length);
@@ -242,30 +253,4 @@ function canBeListed(files: readonly ProducedFile[]): boolean {
   if (files.length > taskLimits.outputsListedMax) return false;
   const names = Buffer.byteLength(JSON.stringify(files.map(({ path, link = '' }) => path + link)));
   return names + files.length * listedFileBytes <= taskLimits.outputListBytesMax;
-}
-
-/**
- * Uploads a file. Retries while the controller is unreachable, and for a limited time while its
- * disk is full. Other errors are final.
- */
-async function withRetry(
-  deps: Deps,
-  stopping: AbortSignal,
-  upload: () => Promise<string>,
-): Promise<string> {
-  let fullUntilMs: number | undefined;
-  for (;;) {
-    try {
-      return await upload();
-    } catch (error) {
-      const problem = toMusterError(error);
-      if (problem.code === 'STORAGE_FULL') {
-        fullUntilMs ??= deps.clock.now() + taskLimits.fullDiskTimeoutMs;
-        if (deps.clock.now() >= fullUntilMs) throw problem;
-      } else if (!isUnreachableError(problem)) throw problem;
-      if (stopping.aborted) throw problem;
-      deps.log.warn('output upload failed; retrying', { problem: problem.message });
-      await pauseBeforeRetry(deps.clock, stopping);
-    }
-  }
 }

@@ -17,7 +17,9 @@ export function undeclaredFilesHook(): AttemptHook {
     async exited({ assignment }, report) {
       const spec = specWithReceived(assignment);
       const { outcome, written, keepsWork, hasRoom } = report;
-      if (written.count === 0 || keepsWork || !hasRoom) return report;
+      // Unstored changes are retained in any case, and the notice needs their names.
+      const isUnstored = outcome.changed_files?.problem !== undefined;
+      if (written.count === 0 || (!isUnstored && (keepsWork || !hasRoom))) return report;
       // No other node has confirmed the undeclared files of a task with `verify`.
       if (spec.lifetime === 'service' || spec.verify !== undefined) return report;
       const { outputs: stored = [] } = outcome;
@@ -27,8 +29,7 @@ export function undeclaredFilesHook(): AttemptHook {
         ...(isPacked && globs.join('').length <= patternLengthMax ? globs : []),
         ...(checkpoint ? [exactPattern(checkpoint.path)] : []),
       ];
-      const { changed_files: changes } = outcome;
-      const hasStoredChanges = changes !== undefined && changes.problem === undefined;
+      const hasStoredChanges = outcome.changed_files !== undefined && !isUnstored;
       const declared = new Set([progressFile, ...regions, ...stored.map(({ path }) => path)]);
       const inputs = new Set(spec.inputs?.map(({ path }) => path));
       const paths = written.files
