@@ -71,6 +71,17 @@ test('by default an account may use as much space as remains free', async () => 
   await send(bob, mib);
 });
 
+test('the unfetched results of an admin leave space for other accounts', async () => {
+  const { uploads, send } = await uploadsOf(null, 21 * mib);
+  const task = { ...admin, isOutput: true };
+  const first = await send(task, 10 * mib);
+  for (let count = 0; count < 7; count++) await send(task, mib);
+  await assert.rejects(send(task, mib), { code: 'STORAGE_FULL', message: /unfetched results/ });
+  await send(bob, mib);
+  uploads.releaseFetched(admin.account, [{ sha256: first, size_bytes: 10 * mib }]);
+  await send(task, mib);
+});
+
 test('a file is awaited until every expected submission arrives or times out', async () => {
   const { uploads, clock } = await uploadsOf(null);
   uploads.expect(alice.account, 'file');
