@@ -60,9 +60,9 @@ export async function findChanges(
     : report.written.count > 0 || spec.inputs?.some(isRegularFile);
   if (!spec.output_changes || !mayHaveChanges) return undefined;
   const retained = (problem: string) => ({ files: [], problem: problem.slice(0, 1000) });
-  if (assignment.isUntrusted) return retained('the node is untrusted');
   try {
     const files = await changedFiles(workFiles, assignment, spec, report);
+    if (assignment.isUntrusted && files.length > 0) return retained('the node is untrusted');
     if (files.length > taskLimits.changedFilesMax)
       return retained(`there are more than ${taskLimits.changedFilesMax} files`);
     if (files.reduce((sum, file) => sum + file.sizeBytes, 0) > taskLimits.changedBytesMax)
