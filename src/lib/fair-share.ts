@@ -37,8 +37,14 @@ export class FairShare<Item> {
    * Charges `amount` to an item and returns the items to evict, which may include this one. Evicted
    * items are already released.
    * @param owner Must be the same on every call for the same item.
+   * @param evicts Which of the selected owner's items go first.
    */
-  take(owner: string, item: Item, amount = 1): readonly Item[] {
+  take(
+    owner: string,
+    item: Item,
+    amount = 1,
+    evicts: 'oldest' | 'newest' = 'oldest',
+  ): readonly Item[] {
     const share = this.#shares.get(owner) ?? this.#newShare(owner);
     this.#owners.set(item, owner);
     share.items.set(item, (share.items.get(item) ?? 0) + amount);
@@ -47,10 +53,11 @@ export class FairShare<Item> {
     this.#amount += amount;
     const excess: Item[] = [];
     while (this.#amount > this.#max || share.amount > this.#ownerMax) {
-      const [oldest] = (share.amount > this.#ownerMax ? share : this.#largest()).items.keys();
-      if (oldest === undefined) break;
-      this.release(oldest);
-      excess.push(oldest);
+      const items = (share.amount > this.#ownerMax ? share : this.#largest()).items.keys();
+      const evicted = evicts === 'oldest' ? items.next().value : [...items].at(-1);
+      if (evicted === undefined) break;
+      this.release(evicted);
+      excess.push(evicted);
     }
     return excess;
   }

@@ -34,7 +34,8 @@ export const gatewayLimits = {
   /**
    * Estimated memory of a gateway's requests that have over 4 KiB of headers, that have a body and wait
    * for a sleeping service, or that go to the model endpoint. At the limit, the oldest one from the address
-   * that uses the most is aborted.
+   * that uses the most is aborted. If a body for a model reaches the limit, the newest gets HTTP 503 instead.
+   * Such a body counts until its replica has received it.
    */
   gatewayRequestBytesMax: 128 << 20,
   /**

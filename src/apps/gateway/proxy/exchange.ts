@@ -83,6 +83,14 @@ export interface Upstream {
   abort(): void;
 }
 
+/** The owner of a request whose whole body is in the gateway's memory. */
+export interface BufferedRequest {
+  /** The body has been written to the replica, or the exchange has ended. Can be called repeatedly. */
+  onBodyReleased(): void;
+  editResponse(head: ResponseHead): ResponseHead;
+  editError(error: ProxyError): ProxyError;
+}
+
 /** One proxied request and its response. */
 export class Exchange implements StreamHandlers, Upstream {
   readonly #replicas: LoadBalancer;
@@ -93,6 +101,7 @@ export class Exchange implements StreamHandlers, Upstream {
   /** The serialised request head for the upstream. */
   readonly #upstreamHead: string;
   readonly #downstream: Downstream;
+  readonly #buffered: BufferedRequest | undefined;
   readonly #tried: string[] = [];
   /** The replica that the client's cookie names. Null if the service has no sticky sessions. */
   readonly #stickyId: string | null;
@@ -125,6 +134,7 @@ export class Exchange implements StreamHandlers, Upstream {
       readonly address: string;
       /** The client's scheme. The default is HTTPS. */
       readonly scheme?: 'http' | undefined;
+      readonly buffered?: BufferedRequest;
     },
     downstream: Downstream,
   ) {
@@ -135,6 +145,7 @@ export class Exchange implements StreamHandlers, Upstream {
     this.#request = target.request;
     this.#upstreamHead = target.text;
     this.#downstream = downstream;
+    this.#buffered = target.buffered;
     this.#stickyId = replicas.isSticky(target.service)
       ? (stickyReplicaId(target.request) ?? '')
       : null;
@@ -226,7 +237,8 @@ export class Exchange implements StreamHandlers, Upstream {
     this.sentAtMs = this.#replicas.now();
     connection.write(Buffer.from(this.#upstreamHead, 'latin1'));
     if (this.#pendingBody.length === 0) return;
-    for (const chunk of this.#pendingBody) connection.write(chunk);
+    if (this.#pendingBody.map((chunk) => connection.write(chunk)).at(-1))
+      this.#buffered?.onBodyReleased();
     this.#isBodySent = true;
     this.#pendingBody = [];
     this.#downstream.drained();
@@ -278,6 +290,7 @@ export class Exchange implements StreamHandlers, Upstream {
   }
 
   drained(): void {
+    this.#buffered?.onBodyReleased();
     this.#downstream.drained();
   }
 
@@ -390,7 +403,8 @@ export class Exchange implements StreamHandlers, Upstream {
       isRedirect && this.#scheme === 'https' ? withHttpsLocation(head, this.#request.host) : head;
     const isFinal = head.status >= 200 || head.status === 101;
     const setsCookie = isFinal && this.#stickyId !== null && this.#stickyId !== replica.id;
-    return setsCookie ? withStickyCookie(secured, replica.id, this.#scheme) : secured;
+    const edited = setsCookie ? withStickyCookie(secured, replica.id, this.#scheme) : secured;
+    return this.#buffered?.editResponse(edited) ?? edited;
   }
 
   /**
@@ -442,7 +456,7 @@ export class Exchange implements StreamHandlers, Upstream {
 
   #failInvalidResponse(problem: string): void {
     this.#finish()?.destroy();
-    this.#downstream.sendError({
+    this.#sendError({
       status: 502,
       message: `Invalid response from service ${this.#service}`,
       suggestion: problem,
@@ -456,7 +470,11 @@ export class Exchange implements StreamHandlers, Upstream {
 
   #fail(error: ProxyError): void {
     this.#finish();
-    this.#downstream.sendError(error);
+    this.#sendError(error);
+  }
+
+  #sendError(error: ProxyError): void {
+    this.#downstream.sendError(this.#buffered?.editError(error) ?? error);
   }
 
   #finish(): ReplicaConnection | null {
@@ -464,6 +482,7 @@ export class Exchange implements StreamHandlers, Upstream {
     this.#connection = null;
     this.#isFinished = true;
     this.#replicas.requestMemory.release(this);
+    this.#buffered?.onBodyReleased();
     if (connection !== null) connection.user = null;
     this.#releaseReplica();
     return connection;

@@ -34,6 +34,7 @@ import { consoleLocation } from '../model/console-location.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
 import { isDirectHost } from '../model/direct-ports.ts';
 import type { RequestHead } from '../model/http1.ts';
+import { preflightHeaders } from '../model/model-headers.ts';
 import type { PublishedPort } from '../model/routes.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
 import type { GatewayStatus } from '../model/status.ts';
@@ -51,7 +52,7 @@ import { Http1Connection } from './http1-connection.ts';
 import type { Http2Connections } from './http2-connections.ts';
 import { LoadBalancer } from './load-balancer.ts';
 import { LocalClients } from './local-clients.ts';
-import { ModelCatalogue, ModelRequest } from './model-endpoint.ts';
+import { forAnyOrigin, ModelCatalogue, ModelRequest } from './model-endpoint.ts';
 import { OpenRequests } from './open-requests.ts';
 import { ProjectProxy } from './project-proxy.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
@@ -548,10 +549,13 @@ export class Gateway {
     if (!isSecure) return { accessRecord, response: this.#httpsRedirect(request, client) };
     const { name: service, auth } = route;
     if (route.is_model_endpoint) {
+      const answer = (it: ProxyError) => ({ accessRecord, response: forAnyOrigin(it) });
+      const headers = preflightHeaders(request);
+      if (headers) return answer({ status: 200, message: 'OK', headers });
       const key = this.accessControl.checkKey(request, () => onInvalidKey(address));
-      if ('status' in key) return { accessRecord, response: key };
+      if ('status' in key) return answer(key);
       const response = new ModelCatalogue(this.#modelRoutes, key).respond(request);
-      if (response !== null) return { accessRecord, response };
+      if (response !== null) return answer(response);
       return { service, request, accessRecord, client: { address, user: key }, modelKey: key };
     }
     if (auth === undefined || isExemptRequest(request, auth))

@@ -6,6 +6,7 @@ import { connect } from 'node:http2';
 import { buffer, text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { toFile } from 'openai';
+import { until } from '../../../../tests/support/until.ts';
 import { formatApiKey } from '../../../cluster/accounts/model/api-key.ts';
 import { gatewayLimits } from '../limits.ts';
 import {
@@ -23,14 +24,17 @@ const keyOf = (bytes: Uint8Array) =>
 const apiKey = keyOf(secret);
 const messages = [{ role: 'user' as const, content: 'Hello' }];
 
-async function fixture(context: TestContext) {
+/** @param answered Delays the response to the request with this number, counted from 1. */
+async function fixture(context: TestContext, answered = (_count: number): unknown => undefined) {
   const gateways = await testGateways(context);
   const { gateway, nodeId } = await gateways.gateway();
   const received: { service: string; headers: string; body: Buffer }[] = [];
   const route = async (name: string, models: string[], rule = {}) => {
     const server = await testServer(context, (request, response) => {
-      void buffer(request).then((body) => {
+      void buffer(request).then(async (body) => {
         received.push({ service: name, headers: request.rawHeaders.join(' '), body });
+        await answered(received.length);
+        response.setHeader('access-control-allow-origin', 'http://localhost');
         response.setHeader('content-type', 'application/json').end(JSON.stringify({ id: name }));
       });
     });
@@ -79,6 +83,63 @@ test('requests go to the service that declares their model', async (context) => 
   assert.equal(received[1]?.service, 'speech');
   const stopped = client.chat.completions.create({ messages, model: 'old' });
   await assert.rejects(stopped, { status: 503, message: /muster services start stopped/ });
+});
+
+test('bodies that a model has received do not count towards the memory limit', async (context) => {
+  const content = 'x'.repeat(8 << 20);
+  const count = gatewayLimits.gatewayRequestBytesMax / content.length + 4;
+  const all = Promise.withResolvers<void>();
+  const { client, received } = await fixture(context, (at) =>
+    at < count ? all.promise : all.resolve(),
+  );
+  const replies = [];
+  for (let sent = 1; sent <= count; sent++) {
+    replies.push(
+      client.chat.completions
+        .create({ messages: [{ role: 'user', content }], model: 'small' })
+        .then(({ id }) => id, String),
+    );
+    await until('the model has the request', () => received.length === sent);
+  }
+  assert.deepEqual(new Set(await Promise.all(replies)), new Set(['chat']));
+});
+
+test('at the memory limit, the newest upload gets HTTP 503, and older ones finish', async (context) => {
+  const { gateway, caPem } = await fixture(context);
+  const size = gatewayLimits.modelRequestBytesMax;
+  const body = Buffer.from('{"model":"small"}'.padEnd(size));
+  const uploads = [];
+  for (let bytes = 0; bytes <= gatewayLimits.gatewayRequestBytesMax; bytes += size) {
+    const socket = await connectToGateway(gateway, { ca: caPem, servername: 'models.local' });
+    const response = readUntilClose(socket);
+    socket.write(
+      `POST /v1/completions HTTP/1.1\r\nhost: models.local\r\nconnection: close\r\nx-api-key: ${apiKey}\r\ncontent-length: ${size}\r\n\r\n`,
+    );
+    await new Promise((resolve) => socket.write(body.subarray(0, -1), resolve));
+    uploads.push({ socket, response });
+  }
+  assert.match((await uploads.pop()?.response) ?? '', /^HTTP\/1.1 503 .*\r\nretry-after: 1\r\n/s);
+  for (const { socket, response } of uploads) {
+    socket.write(' ');
+    assert.match(await response, /^HTTP\/1.1 200 /);
+  }
+});
+
+test('a page of another origin can call a model, whose server sees a local request', async (context) => {
+  const { gateway, caPem, received, post } = await fixture(context);
+  const socket = await connectToGateway(gateway, { ca: caPem, servername: 'models.local' });
+  const origin = 'origin: https://chat.example';
+  socket.write(
+    `OPTIONS /v1/completions HTTP/1.1\r\nhost: models.local\r\nconnection: close\r\n${origin}\r\naccess-control-request-method: POST\r\n\r\n`,
+  );
+  const preflight = await readUntilClose(socket);
+  assert.match(preflight, /^HTTP\/1.1 200 .*access-control-allow-headers: authorization, \*/s);
+  const call = (model: string) =>
+    post(`${origin}\r\ncontent-length: ${model.length + 12}`, `{"model":"${model}"}`);
+  for (const response of [preflight, await call('small'), await call('missing'), await call('old')])
+    assert.deepEqual(response.match(/allow-origin: .*/g), ['allow-origin: *'], response);
+  assert.match(received[0]?.headers ?? '', /^host localhost .*x-forwarded-host models.local/);
+  assert.doesNotMatch(received[0]?.headers ?? '', /chat.example/);
 });
 
 test('a key sees and reaches only the models whose service admits it', async (context) => {

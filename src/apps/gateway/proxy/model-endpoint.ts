@@ -7,6 +7,7 @@ import { gatewayLimits } from '../limits.ts';
 import { admits, type Credential } from '../model/access.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { fieldOf, type RequestHead } from '../model/http1.ts';
+import { anyOrigin, asLocalRequest, withAnyOrigin } from '../model/model-headers.ts';
 import { modelOfJson } from '../model/model-routing.ts';
 import type { ServiceRoute, ServiceRoutes } from '../model/routes.ts';
 import { upstreamRequestHead } from '../model/upstream-request.ts';
@@ -158,8 +159,10 @@ export class ModelRequest implements Upstream {
 
   /** See `RequestMemory`. */
   evict(): void {
+    const { hasResponse } = this;
     this.abort();
-    this.#downstream.abortResponse();
+    if (hasResponse) this.#downstream.abortResponse();
+    else this.#downstream.sendError(forAnyOrigin(overloaded));
   }
 
   #route(): void {
@@ -169,13 +172,18 @@ export class ModelRequest implements Upstream {
     const catalogue = this.#catalogue();
     const service = catalogue.serviceFor(model, (id) => this.#replicas.outstandingOf(id))?.name;
     if (service === undefined) return this.#fail(catalogue.notFound(model));
-    const body = this.#release();
+    this.#isOver = true;
+    const body = this.#body.take();
     accessRecord.service = service;
-    const text = upstreamRequestHead(request, client);
-    const { address } = client;
+    const text = asLocalRequest(upstreamRequestHead(request, client));
+    const buffered = {
+      onBodyReleased: () => this.#replicas.requestMemory.release(this),
+      editResponse: withAnyOrigin,
+      editError: forAnyOrigin,
+    };
     const exchange = new Exchange(
       this.#replicas,
-      { service, request, text, address },
+      { service, request, text, address: client.address, buffered },
       this.#downstream,
     );
     this.#exchange = exchange;
@@ -184,21 +192,25 @@ export class ModelRequest implements Upstream {
     exchange.write(body);
     if (isChunked) exchange.write(Buffer.from('\r\n0\r\n\r\n'));
     exchange.complete();
-    this.#replicas.requestMemory.addBody(exchange, address, body.length);
-    if (!exchange.isFinished) exchange.start();
+    exchange.start();
   }
 
   #fail(error: ProxyError): void {
     this.#release();
-    this.#downstream.sendError(error);
+    this.#downstream.sendError(forAnyOrigin(error));
   }
 
-  /** Stops reading, and returns the body. */
-  #release(): Buffer {
+  /** Stops reading, and frees the body. */
+  #release(): void {
     this.#isOver = true;
     this.#replicas.requestMemory.release(this);
-    return this.#body.take();
+    this.#body.take();
   }
+}
+
+/** Lets a page of another origin read a response of the gateway itself. */
+export function forAnyOrigin(response: ProxyError): ProxyError {
+  return { ...response, headers: { ...response.headers, ...anyOrigin } };
 }
 
 /** Reads the model from JSON, or from the form that the audio and image APIs use. */
@@ -229,6 +241,13 @@ const noModel: ProxyError = {
   message: 'The request does not name a model',
   suggestion:
     'Send uncompressed JSON or form data with the field "model". GET /v1/models lists the models.',
+};
+
+const overloaded: ProxyError = {
+  status: 503,
+  message: 'The gateway holds too many large requests that the models have not received yet',
+  suggestion: 'Send fewer requests at once, and try again.',
+  retryAfter: 1,
 };
 
 const tooLarge: ProxyError = {

@@ -28,16 +28,17 @@ export class RequestMemory {
     if (framing.kind !== 'none') this.#add(request, address, unreadBodyBytes);
   }
 
-  /** Like `addHead`, for more bytes of a body that the gateway buffers. */
+  /** Like `addHead`, for more bytes of a buffered body. Older requests are nearer to their end, and stay. */
   addBody(request: EvictableRequest, address: string, bytes: number): void {
-    this.#add(request, address, bytes);
+    this.#add(request, address, bytes, 'newest');
   }
 
   release(request: EvictableRequest): void {
     this.#used.release(request);
   }
 
-  #add(request: EvictableRequest, address: string, bytes: number): void {
-    for (const excess of this.#used.take(addressGroup(address), request, bytes)) excess.evict();
+  #add(request: EvictableRequest, address: string, bytes: number, evicts?: 'newest'): void {
+    for (const excess of this.#used.take(addressGroup(address), request, bytes, evicts))
+      excess.evict();
   }
 }
