@@ -50,7 +50,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'GPU {{ $labels.gpu }} on {{ $labels.node }} is missing or has no driver'
+          summary: 'GPU {{ $labels.gpu }} on {{ $labels.node }} is lost, has no driver, or cannot run tasks'
       - alert: MusterClockDrift
         expr: abs(muster_node_clock_drift_seconds) > 5
         for: 15m

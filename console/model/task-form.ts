@@ -1,6 +1,7 @@
 /** Converts between the task submission form and a task spec. */
 
 import type { TaskSpec } from '../../src/client/client.ts';
+import { gpuMemoryFields } from '../../src/domain/tasks/gpu-memory.ts';
 import {
   mountText,
   parseApprovedMount,
@@ -193,7 +194,7 @@ export function specOf(form: TaskForm): SpecResult {
   const amounts: Record<string, number> = {};
   for (const [field, name, parse] of amountFields) {
     const text = form[field].trim();
-    if (text === '') continue;
+    if (text === '' || (field === 'gpuMemory' && text === 'auto')) continue;
     const amount = parse(text);
     if (amount === null) return invalid(name, `invalid value ${JSON.stringify(text)}`);
     amounts[field] = amount;
@@ -224,7 +225,8 @@ export function specOf(form: TaskForm): SpecResult {
     return invalid('checkpoint', 'enter a directory, or remove the interval');
   const resources = {
     ...form.extraSpec.resources,
-    ...definedFields({ cpus, memory_bytes: memory, gpus, gpu_memory_bytes: gpuMemory }),
+    ...definedFields({ cpus, memory_bytes: memory, gpus }),
+    ...gpuMemoryFields(form.gpuMemory.trim() === 'auto' ? 'auto' : gpuMemory),
   };
   const name = form.name.trim();
   const node = form.node.trim();
@@ -334,6 +336,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     memory_bytes: memory,
     gpus,
     gpu_memory_bytes: gpuMemory,
+    gpu_memory_auto: isPacked,
     ...otherResources
   } = resources;
   const { node = '', ...otherRequirements } = requirements;
@@ -351,7 +354,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     cpus: numberText(cpus),
     memory: withUnit(memory, sizeUnits),
     gpus: numberText(gpus),
-    gpuMemory: withUnit(gpuMemory, sizeUnits),
+    gpuMemory: isPacked ? 'auto' : withUnit(gpuMemory, sizeUnits),
     timeout: withUnit(timeout, timeUnits),
     grace: withUnit(grace, timeUnits),
     retries: numberText(retries),

@@ -262,7 +262,7 @@ export class MusterCommand extends Command {
 }
 
 /** Rejects a small number without a unit, which means bytes here but megabytes in Slurm. */
-function parseResourceSize(text: string): number {
+export function parseResourceSize(text: string): number {
   const bytes = parseSize(text);
   if (!/^\d+$/.test(text) || bytes === 0 || bytes >= 1 << 20) return bytes;
   throw new MusterError('INVALID_ARGUMENT', `'${text}' has no unit, so it would mean bytes`, {

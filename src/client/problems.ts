@@ -53,7 +53,10 @@ const harmOfRule: Readonly<Partial<Record<AlertView['rule'], Harm>>> = {
   virtual_ip_lost: 'service_down',
 };
 
-type GpuState = Pick<GpuView, 'id' | 'node_id' | 'state'>;
+type GpuState = Pick<GpuView, 'id' | 'node_id'> & {
+  /** See `gpuProblemOf`. */
+  readonly problem: string | null;
+};
 
 export interface Problem {
   readonly text: string;
@@ -232,7 +235,6 @@ export function nodeProblems(node: NodeView, gpus: readonly GpuState[]): readonl
     isSevere,
   });
   const isUp = !isDown(node);
-  const lostGpus = gpus.filter((gpu) => gpu.node_id === node.id && (gpu.state ?? 'ok') !== 'ok');
   const all = [
     // A drained node is in maintenance, and its alert rule exempts it too.
     !isUp &&
@@ -261,13 +263,9 @@ export function nodeProblems(node: NodeView, gpus: readonly GpuState[]): readonl
         remedy: 'Check its cable and its switch port.',
         href,
       },
-    ...lostGpus.map(({ id, state }) =>
-      problem(
-        'gpu_lost',
-        `GPU ${id} on ${name} ${state === 'lost' ? 'is lost' : 'has no driver'}`,
-        true,
-      ),
-    ),
+    ...gpus
+      .filter((gpu) => gpu.node_id === node.id && gpu.problem !== null)
+      .map((gpu) => problem('gpu_lost', `GPU ${gpu.id} on ${name} ${gpu.problem}`, true)),
   ];
   return byHarm(all.filter((one) => one !== false));
 }

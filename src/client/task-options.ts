@@ -1,4 +1,5 @@
 /** Converts options with the names of the flags of `muster run` to a task spec. */
+import { gpuMemoryFields } from '../domain/tasks/gpu-memory.ts';
 import { parseMount, parseVolume } from '../domain/tasks/mount-options.ts';
 import type { RequestedSpec } from '../domain/tasks/spec.ts';
 import { parseDuration } from '../lib/duration.ts';
@@ -13,6 +14,7 @@ export interface TaskOptions extends Omit<RequestedSpec, 'command' | 'sync'> {
   readonly memory?: string;
   readonly disk?: string;
   readonly gpus?: number;
+  /** A size, or `auto`. */
   readonly gpuMemory?: string;
   readonly timeout?: string;
   readonly grace?: string;
@@ -61,7 +63,9 @@ export async function taskSpec(
       ...(gpus !== undefined && { gpus }),
       ...(memory !== undefined && { memory_bytes: parseSize(memory) }),
       ...(disk !== undefined && { disk_bytes: parseSize(disk) }),
-      ...(gpuMemory !== undefined && { gpu_memory_bytes: parseSize(gpuMemory) }),
+      ...gpuMemoryFields(
+        gpuMemory === undefined || gpuMemory === 'auto' ? gpuMemory : parseSize(gpuMemory),
+      ),
     },
     ...(on !== undefined && { requirements: { ...spec.requirements, node: on } }),
     ...(timeout !== undefined && { timeout_ms: parseDuration(timeout) }),

@@ -22,6 +22,7 @@ export function portableAdapters(
   { attemptsDirectory, taskPath }: NodeFacts,
   clock: Clock,
   env: Readonly<Record<string, string | undefined>>,
+  offeredGpus: readonly string[],
 ): SystemAdapters {
   const root = withSlashes(attemptsDirectory);
   const sensors = portableSensors(system);
@@ -52,6 +53,7 @@ export function portableAdapters(
       files: new KernelFiles(),
       clock,
       intervalMs: defaultTiming.heartbeatMs,
+      offered: offeredGpus,
       hasNvidiaDriver: probe.machine().tools.includes('nvidia-smi'),
     }),
     presence: sensors,

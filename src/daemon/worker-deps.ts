@@ -27,6 +27,7 @@ import { logReader } from '../core/task-files/follow-file.ts';
 import { ProcessWorkFiles } from '../core/task-files/work-files.ts';
 import { imageIdsIn } from '../core/tasks/receipts/image-ids.ts';
 import { listenForTicket } from '../core/terminals/ticket-listener.ts';
+import { hiddenOnPath } from '../domain/runtimes/opt-directories.ts';
 import { defaultTiming } from '../domain/tasks/timing.ts';
 import { ImageCache } from '../execution/images/cache/image-cache.ts';
 import { LoopbackPorts } from '../execution/network/loopback-ports.ts';
@@ -73,6 +74,7 @@ export async function createWorkerDeps(
           host.facts,
           clock,
           env,
+          listOf(context.config, 'worker.nvidia_gpus'),
         );
   const transferRate = transferRateOf(context.config);
   const transferCap = transferRate === undefined ? undefined : new TransferCap(transferRate, clock);
@@ -155,6 +157,7 @@ export async function createWorkerDeps(
     capacity: () => ({ cpus: usableCpus(), memoryBytes: usableMemoryBytes() }),
     isTermux: isTermux(env),
     proxy: proxySettingsOf(env),
+    hiddenOnPath: hiddenOnPath(taskPath, listOf(context.config, 'worker.opt_directories')),
     baseEnv: {
       PATH: taskPath,
       LANG: env['LANG'] ?? 'C.UTF-8',
@@ -173,7 +176,12 @@ async function linuxAdapters(context: NodeContext, host: Host): Promise<SystemAd
     workFiles: new ProcessWorkFiles({ directories: workloads.directories, clock }),
     probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
     gpus: withSelfTests(
-      new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
+      new MachineGpus({
+        files,
+        clock,
+        intervalMs: defaultTiming.heartbeatMs,
+        offered: listOf(context.config, 'worker.nvidia_gpus'),
+      }),
       workloads,
       clock,
     ),

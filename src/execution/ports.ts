@@ -533,7 +533,7 @@ export interface Launch {
   readonly leaseMs?: number;
 }
 
-export interface GpuTestRequest extends Pick<Launch, 'isolationLevel' | 'image'> {
+export interface GpuTestRequest extends Pick<Launch, 'isolationLevel' | 'image' | 'confinement'> {
   readonly devices: readonly string[];
   /** The value of CUDA_VISIBLE_DEVICES. */
   readonly cudaDevice: string;

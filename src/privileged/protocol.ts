@@ -278,7 +278,7 @@ export const privilegedOperations = {
       isolationLevel,
       devices: Type.Array(AbsolutePath),
       cudaDevice: Text,
-      ...optional({ image }),
+      ...optional({ image, confinement: Type.Enum(['online', 'offline']) }),
     }),
   ).returns<string | null>(),
   'driver.adopt': operation(fields({ key, directory, ...optional({ bundle: Text }) })).returns<

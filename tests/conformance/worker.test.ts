@@ -93,6 +93,7 @@ class Rig {
     };
     const hooks = attemptHooks({
       probe: { diskFreeBytes: async () => 2 ** 40 },
+      sampler: { onSample() {}, hurry() {}, nextSample: async () => {} },
       machineMode: { isLent: () => false },
       sharesPrivateImages: false,
       ...shared,

@@ -15,7 +15,11 @@ import { join } from 'node:path';
 /** Removes the settings that could direct a test to the user's own cluster or change its results. */
 export function forgetUserSettings() {
   for (const name of Object.keys(process.env)) {
-    if (/^(?:MUSTER_(?!TEST_)|SUDO_|XDG_\w+_HOME$|FORCE_COLOR$|NO_COLOR$)/.test(name))
+    if (
+      /^(?:MUSTER_(?!TEST_)|SUDO_|CUDA_VISIBLE_DEVICES$|XDG_\w+_HOME$|FORCE_COLOR$|NO_COLOR$)/.test(
+        name,
+      )
+    )
       delete process.env[name];
   }
   // Tests compare file modes, and other users must be able to read what the tests build.

@@ -38,7 +38,7 @@ export const endToEndPaths = {
   membership: ['e2e/membership/joining'],
   memory: ['e2e/memory/memory'],
   'memory-server': ['e2e/memory/memory'],
-  nodes: ['e2e/nodes/lending'],
+  nodes: ['e2e/nodes/lending', 'e2e/nodes/gpu-sharing'],
   observability: ['e2e/observability/alerts'],
   packages: ['e2e/tasks/packages'],
   platform: ['e2e/high-availability/machine-loss-etcd'],
@@ -157,5 +157,6 @@ export const tiers = {
     subsets: { guest: isOlderSystemd },
   },
   peers: { command: 'npm run test:peers', stages: ['peers', 'large-peers'] },
+  gpu: { command: 'npm run test:gpu', stages: ['gpu'] },
   soak: { command: 'npm run test:soak', stages: ['soak'] },
 };

@@ -449,7 +449,7 @@ class Calls(Dispatcher):
         """Yields batches in order, as ``decode`` returns them."""
         resources = self._spec.get("resources", {})
         # The benchmark says nothing about calls that wait for a GPU or for I/O.
-        has_gpu = resources.get("gpus") or resources.get("gpu_memory_bytes")
+        has_gpu = any(resources.get(name) for name in ("gpus", "gpu_memory_bytes", "gpu_memory_auto"))
         if self._workers > 1 and resources.get("cpus", 1) >= 1 and not has_gpu:
             self._pace = Pace(self._pool.node_speeds())
         program.start(self, self._name, self._count)

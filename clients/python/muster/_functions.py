@@ -74,7 +74,7 @@ class AttemptLost(Exception):
 
     def __init__(self, task: dict[str, Any], attempt: int) -> None:
         ended = next((each for each in task.get("attempts", ()) if each["attempt"] == attempt), {})
-        self.is_out_of_memory = ended.get("reason_code") == "out_of_memory"
+        self.is_out_of_memory = ended.get("reason_code") in ("out_of_memory", "out_of_gpu_memory")
 
 
 class Stopped(Exception):

@@ -130,7 +130,9 @@ def spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
     for name, value in options.items():
         if value is None or name == "spec":
             continue
-        if name in _NESTED:
+        if name == "gpu_memory" and value == "auto":
+            spec["resources"] = {**spec.get("resources", {}), "gpu_memory_auto": True}
+        elif name in _NESTED:
             parent, field, convert = _NESTED[name]
             spec[parent] = {**spec.get(parent, {}), field: convert(value) if convert else value}
         elif name == "inputs":

@@ -55,6 +55,8 @@ ABSENCE_SECONDS_MIN, _ABSENCE_SECONDS_MAX = 120.0, 600.0
 _MEMORY_FRACTION_MAX = 0.8
 #: Limit on the exceptions in a chain of causes that are returned to the client.
 _CAUSES_MAX = 10
+#: The exceptions of PyTorch, CuPy, TensorFlow and JAX.
+_GPU_MEMORY_ERROR = re.compile(r"^(OutOfMemory|ResourceExhausted)Error|(CUDA|HIP|RESOURCE_EXHAUSTED)\b.{0,9}[Oo]ut of memory")
 
 
 def absence_seconds(work_seconds: float) -> float:
@@ -622,11 +624,20 @@ def _call_batch(
         try:
             results.append(function(call) if is_unary else function(*call))
         except BaseException as error:
+            _exit_for_gpu_memory(error)
             errors[len(results)] = _encode_error(error, dump)
             results.append(None)
         if now() > deadline:
             break
     return results, errors
+
+
+def _exit_for_gpu_memory(error: BaseException) -> None:
+    """Ends a worker that shares its GPU by measured use and has run out of it, so that it restarts with more room."""
+    if os.environ.get("MUSTER_GPU_MEMORY_AUTO") and _GPU_MEMORY_ERROR.search(f"{type(error).__name__}: {error}"):
+        traceback.print_exc()
+        print("muster: GPU out of memory", file=sys.stderr, flush=True)
+        os._exit(1)
 
 
 def _encode_error(error: BaseException, dump: Callable[[Any], bytes]) -> tuple[list[bytes], str, str]:

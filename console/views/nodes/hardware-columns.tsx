@@ -63,7 +63,7 @@ const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.har
     title: 'GPU',
     tooltip: 'GPU model, as reported by the driver.',
     cell: ({ gpu }) => modelOf(gpu),
-    level: ({ gpu }) => (gpu === null || gpu.state === 'ok' ? undefined : 'danger'),
+    level: ({ gpu }) => (gpu?.problem ? 'danger' : undefined),
   },
   {
     key: 'users',
@@ -276,6 +276,12 @@ export function GpuUsers({ node, gpu }: HardwareRow) {
   if (gpu.used_by.length === 0) {
     const use = gpuStatusOf({ node, gpu });
     if (use === 'free') return <span class="ok">free</span>;
+    if (gpu.problem !== null)
+      return (
+        <a class="danger" href={`/nodes/${node.id}`} title={`The GPU ${gpu.problem}`}>
+          unusable
+        </a>
+      );
     return <span class="muted">{use === 'used' ? 'other processes' : '–'}</span>;
   }
   return (

@@ -47,7 +47,7 @@ const fields = [
   ['cpus', 'cpus', 'CPUs', '1'],
   ['memory', 'memory_bytes', 'Memory', 'e.g. 2g'],
   ['gpus', 'gpus', 'GPUs', '0'],
-  ['gpuMemory', 'gpu_memory_bytes', 'GPU memory', 'e.g. 8g'],
+  ['gpuMemory', 'gpu_memory_bytes', 'GPU memory', 'e.g. 8g, or auto'],
 ] as const;
 /** The fields under "Advanced options". */
 const advancedFields = [

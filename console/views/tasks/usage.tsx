@@ -24,6 +24,7 @@ const measures = [
   ['cpu_hours', 'CPU-hours reserved'],
   ['cpu_used_hours', 'CPU-hours used'],
   ['gpu_hours', 'GPU-hours'],
+  ['gpu_used_hours', 'GPU-hours used'],
   ['energy_kwh', 'Energy (kWh)'],
 ] as const;
 
@@ -75,9 +76,11 @@ function BarChart({ report: { by, rows } }: { readonly report: UsageReportView }
   const nameOf = ({ name }: Row) =>
     name === null ? 'No task' : by === 'account' ? ownerName(name) : sanitise(name);
   const bars = measures.map(([key, title]) => {
-    // Reserved and used CPU-hours share a scale, so that their bars can be compared.
+    // Reserved and used hours share a scale, so that their bars can be compared.
     const valueOf = (row: Row) =>
-      key.startsWith('cpu') ? Math.max(row.cpu_hours, row.cpu_used_hours) : (row[key] ?? 0);
+      key.startsWith('cpu')
+        ? Math.max(row.cpu_hours, row.cpu_used_hours)
+        : (row[key === 'gpu_used_hours' ? 'gpu_hours' : key] ?? 0);
     const largest = Math.max(...rows.map(valueOf)) || 1;
     const cell = ({ [key]: value }: Row) =>
       value === null ? (

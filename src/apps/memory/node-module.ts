@@ -85,7 +85,7 @@ export function memoryModule(
     const held = new Set(worker.attempts().flatMap(({ gpus = [] }) => gpus));
     const free = (measuring.latest.gpus ?? [])
       .filter(({ vendor, state = 'ok' }) => vendor === 'nvidia' && state === 'ok')
-      .filter((gpu) => !held.has(gpu.uuid) && gpu.compute_mode === undefined)
+      .filter((gpu) => !held.has(gpu.uuid) && !gpu.is_kept_back && gpu.compute_mode === undefined)
       .filter(({ bus = '' }) => buses?.includes(bus) !== false)
       .toSorted((a, b) => (b.memory_free_bytes ?? 0) - (a.memory_free_bytes ?? 0));
     const [{ bus, memory_total_bytes: total = 0 } = {}] = free;

@@ -1,4 +1,5 @@
 /** Follows a job array: prints each task's output as it ends, and fetches its files. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { stdoutReports } from '../../client/consumed-stdout.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
@@ -27,6 +28,7 @@ import { fetchHint } from '../tasks/outputs.ts';
 import type { ArrayDownload } from './array-download.ts';
 import { Departure } from './departure.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
+import { IdleGpus } from './idle-gpus.ts';
 import { printResult, RepeatedErrors, readStdoutAhead } from './item-output.ts';
 import { RetryAdvice } from './retry-advice.ts';
 import type { SkippedItems } from './reuse/skipped-items.ts';
@@ -302,8 +304,10 @@ export async function followArray(
   let firstFailure: TaskView | undefined;
   let lastResult: TaskView | undefined;
   const advice = new RetryAdvice();
+  const idleGpus = new IdleGpus();
   const onResult = (task: TaskView) => {
     advice.add(task);
+    idleGpus.add(task);
     lastResult = task;
     if (task.state === 'failed') firstFailure ??= task;
     if (task.reused_from !== undefined) reusedCount += 1;
@@ -325,6 +329,12 @@ export async function followArray(
     if (replaced) await cli.note(replaced);
     const totals = describeNodeTotals(array.nodes);
     if (totals !== null) await cli.note(`muster: ${printable(totals)}`);
+    const idle = await idleGpus.notice(async () => {
+      // The task may have left the history.
+      const request = client.request('GET /tasks/:id', { id: lastResult?.id ?? '' });
+      return (await request.catch(() => undefined))?.spec;
+    });
+    if (idle) await cli.note(idle);
     const culprit = decisiveRank(ranks);
     const hints = await hintsFor(
       cli,

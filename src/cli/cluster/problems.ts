@@ -1,6 +1,8 @@
 /** Reads and formats the problems of the cluster for `muster status`. */
+
 import type { MusterClient } from '../../client/muster-client.ts';
 import { arraysMax, type Problem, problemsOf } from '../../client/problems.ts';
+import { gpuProblemOf } from '../../domain/nodes/gpu-problem.ts';
 import { printable } from '../../lib/printable.ts';
 import type { StatusView } from '../../observability/status/api.ts';
 
@@ -16,7 +18,10 @@ export async function readProblems(
     client.request('GET /alerts'),
     client.all('GET /services'),
     client.all('GET /nodes'),
-    client.all('GET /gpus').catch(() => []),
+    client.all('GET /gpus').then(
+      (gpus) => gpus.map((gpu) => ({ ...gpu, problem: gpuProblemOf(gpu) ?? null })),
+      () => [],
+    ),
     client.first('GET /arrays', {}, arraysMax).then(
       ({ items }) => items,
       () => [],

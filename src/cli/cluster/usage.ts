@@ -1,7 +1,9 @@
 /** Definition and handler of `muster usage`. */
+
 import type { InputOf } from '../../client/api.ts';
 import { groupings, type UsageReportView } from '../../core/tasks/usage/api.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
+import { formatSize } from '../../lib/size.ts';
 import type { Cli } from '../cli.ts';
 import { leaf, type MusterCommand, type Run } from '../command.ts';
 import { viewOf } from '../render/column.ts';
@@ -40,11 +42,19 @@ async function showUsage(
     cpu_used_hours: amount('CPU-hours used'),
     gpu_hours: amount('GPU-hours'),
     energy_kwh: amount('kWh'),
+    gpu_used_hours: amount('GPU-hours used'),
+    gpu_memory_peak_bytes: { title: 'GPU memory peak', as: formatSize, align: 'right' },
   });
+  const hasGpus = cli.format !== 'table' || report.rows.some((row) => row.gpu_hours > 0);
+  const columns = view.columns.filter(({ key }) => hasGpus || !/^gpu_(used|memory)/.test(key));
   const filters = [
     account && ` by the account "${account}"`,
     node && ` on the node "${node}"`,
   ].join('');
   const hint = filters && '; to list the names, run muster usage or muster usage --by node';
-  await cli.showList(view, report.rows, `no usage${filters} since ${report.since}${hint}`);
+  await cli.showList(
+    { ...view, columns },
+    report.rows,
+    `no usage${filters} since ${report.since}${hint}`,
+  );
 }

@@ -106,6 +106,8 @@ const loadListView = viewOf<AttemptLoad>('task_id', {
   output_loss: [],
   replaced_mount: [],
   failed_mount: [],
+  gpu_memory_bytes: [],
+  gpu_percent: [],
   memory_bytes: { title: 'memory', as: formatSize, align: 'right' },
 });
 

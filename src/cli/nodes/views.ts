@@ -4,9 +4,9 @@ import type { JoinRequestView } from '../../cluster/membership/enrolment/api.ts'
 import type { GpuView, LendingView, NodeDetailView, NodeView } from '../../core/nodes/api/nodes.ts';
 import { speedLabel } from '../../core/nodes/inventory/model/network-link.ts';
 import { diskFailureTexts } from '../../domain/nodes/disk-failure.ts';
+import { gpuProblemOf } from '../../domain/nodes/gpu-problem.ts';
 import { asleepCause, type NodeState } from '../../domain/nodes/liveness.ts';
 import { formatSpeed } from '../../domain/nodes/speed.ts';
-import { gpuFailures } from '../../domain/runtimes/gpu-runtimes.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { Tone } from '../output.ts';
@@ -207,22 +207,14 @@ const gpuHotCelsius = 85;
 
 const percent = (value: number): string => `${Math.round(value)} %`;
 
-function gpuStateText({
-  state = 'ok',
-  problem,
-  node_state: nodeState,
-  self_tests,
-}: GpuView): string {
-  if (nodeState !== 'online') return `node ${nodeState}`;
-  const [failure] = gpuFailures(self_tests);
-  if (failure !== undefined) return failure;
-  const name = state === 'no_driver' ? 'no driver' : state;
-  return state === 'ok' || problem === undefined ? name : `${name}: ${problem}`;
+function gpuStateText(gpu: GpuView): string {
+  if (gpu.node_state !== 'online') return `node ${gpu.node_state}`;
+  return gpuProblemOf(gpu)?.replace(/^(is|has) /, '') ?? (gpu.is_kept_back ? 'kept back' : 'ok');
 }
 
-function gpuTone(state: string, nodeState: GpuView['node_state']): Tone {
-  if (state !== 'ok') return 'danger';
-  return nodeState === 'online' ? 'ok' : 'off';
+function gpuTone(gpu: GpuView): Tone {
+  if (gpuProblemOf(gpu) !== undefined) return 'danger';
+  return gpu.node_state === 'online' && !gpu.is_kept_back ? 'ok' : 'off';
 }
 
 export const gpuListView: View<GpuView> = {
@@ -234,7 +226,7 @@ export const gpuListView: View<GpuView> = {
     state: {
       value: (gpu) => gpu.state ?? 'ok',
       text: gpuStateText,
-      tone: ({ state = 'ok', node_state: nodeState }) => gpuTone(state, nodeState),
+      tone: gpuTone,
       mayShrink: true,
     },
     memory_used_bytes: { title: 'memory', text: memoryText, align: 'right' },

@@ -3,7 +3,14 @@
 import { Option } from 'commander';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { taskStates } from '../../domain/tasks/states.ts';
-import { forEachName, group, leaf, type MusterCommand, type Run } from '../command.ts';
+import {
+  forEachName,
+  group,
+  leaf,
+  type MusterCommand,
+  parseResourceSize,
+  type Run,
+} from '../command.ts';
 import { defineGrants } from '../grants/commands.ts';
 import { sinceOption, withLogFlags } from './log-flags.ts';
 
@@ -58,7 +65,7 @@ function defineVerbs(program: MusterCommand, run: Run): void {
   )
     .option('-a, --all', 'show more of the tasks that have ended')
     .remoteAction(run(async () => (await actions()).ps));
-  leaf(program, 'stats [name...]', 'list the CPU and memory that each running workload uses', [
+  leaf(program, 'stats [name...]', 'list the CPU, memory and GPU that each running workload uses', [
     ['muster stats', 'the latest measurements; 100 % is one core'],
     ['muster stats shop', 'the services of a project'],
   ]).remoteAction(run(async () => (await import('./stats.ts')).showStats));
@@ -242,7 +249,10 @@ function defineRetry(tasks: MusterCommand, run: Run): void {
     .resourceSize('--memory <size>', 'new memory reservation and limit')
     .resourceSize('--disk <size>', 'new disk reservation and limit')
     .number('--gpus <n>', 'new number of GPUs', { min: 0, max: 64 })
-    .resourceSize('--gpu-memory <size>', 'new GPU memory reservation')
+    .valueOrWord('--gpu-memory <size>', 'new GPU memory reservation, or auto', {
+      word: 'auto',
+      parse: parseResourceSize,
+    })
     .duration('--timeout <duration>', 'new time limit per attempt')
     .addOption(
       new Option(

@@ -1,4 +1,5 @@
 /** The handler for `muster tasks retry`. */
+import type { GpuMemory } from '../../domain/tasks/gpu-memory.ts';
 import type { TreeEntry } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { elementOf } from '../../lib/ids.ts';
@@ -21,7 +22,8 @@ import { resourcesOf } from './spec.ts';
 import { type TaskEnd, taskEndView } from './views.ts';
 
 type RetryOptions = Partial<
-  Record<'cpus' | 'memory' | 'disk' | 'gpus' | 'gpuMemory' | 'timeout', number> &
+  Record<'cpus' | 'memory' | 'disk' | 'gpus' | 'timeout', number> &
+    Record<'gpuMemory', GpuMemory> &
     Record<'elsewhere' | 'compare' | 'updateInputs', boolean>
 >;
 

@@ -1,4 +1,4 @@
-/** Handler for `muster stats`, which lists the CPU and memory that each workload uses. */
+/** Handler for `muster stats`, which lists the CPU, memory and GPU that each workload uses. */
 import { findWorkload, servicesOf } from '../../client/workloads.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { AttemptLoad } from '../../domain/nodes/inventory.ts';
@@ -18,6 +18,9 @@ interface WorkloadUsage {
   /** 100 is one core. */
   readonly cpu_percent: number | null;
   readonly memory_bytes: number | null;
+  /** 100 is one GPU. */
+  readonly gpu_percent: number | null;
+  readonly gpu_memory_bytes: number | null;
   readonly tasks: number;
   readonly nodes: readonly string[];
 }
@@ -30,6 +33,8 @@ const usageView = viewOf<WorkloadUsage>('id', {
   memory_bytes: { title: 'memory', as: formatSize, align: 'right' },
   tasks: { align: 'right' },
   nodes: { mayShrink: true },
+  gpu_percent: { title: 'gpu', as: (value) => `${Math.round(value)} %`, align: 'right' },
+  gpu_memory_bytes: { title: 'gpu memory', as: formatSize, align: 'right' },
 });
 
 export async function showStats(cli: Cli, names: readonly string[]): Promise<void> {
@@ -52,12 +57,20 @@ export async function showStats(cli: Cli, names: readonly string[]): Promise<voi
       ...workload,
       cpu_percent: add(row?.cpu_percent ?? null, load?.cpu_percent),
       memory_bytes: add(row?.memory_bytes ?? null, load?.memory_bytes),
+      gpu_percent: add(row?.gpu_percent ?? null, load?.gpu_percent),
+      gpu_memory_bytes: add(row?.gpu_memory_bytes ?? null, load?.gpu_memory_bytes),
       tasks: (row?.tasks ?? 0) + 1,
       nodes: [...new Set([row?.nodes ?? [], task.node ?? []].flat())],
     });
   }
   const sorted = [...rows.values()].toSorted((a, b) => compareNames(a.name, b.name));
-  await cli.showList(usageView, sorted, 'no running tasks or replicas; see: muster ps');
+  const hasGpus = cli.format !== 'table' || sorted.some((row) => row.gpu_percent !== null);
+  const columns = usageView.columns.filter(({ key }) => hasGpus || !key.startsWith('gpu'));
+  await cli.showList(
+    { ...usageView, columns },
+    sorted,
+    'no running tasks or replicas; see: muster ps',
+  );
 }
 
 function add(sum: number | null, value: number | undefined): number | null {

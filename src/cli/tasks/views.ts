@@ -170,6 +170,8 @@ export const taskView = viewOf<TaskView>('id', {
     ({ usage }) => usage ?? {},
     columnsOf<NonNullable<TaskView['usage']>>({
       memory_peak_bytes: { title: 'memory peak', as: formatSize },
+      gpu_memory_peak_bytes: { title: 'gpu memory peak', as: formatSize },
+      gpu_utilization: { title: 'gpu load', as: (percent) => `${percent} %` },
       oom_kills: { title: 'OOM kills', value: (usage) => usage.oom_kills ?? 0 },
       cpu_ms: { title: 'cpu time', as: formatDuration },
     }),

@@ -98,9 +98,11 @@ export function rulesOutNode(failure: Failure | undefined): failure is Failure {
 export interface Shortages {
   readonly count: number;
   readonly needBytes: number;
+  /** On each of its GPUs. */
+  readonly gpuNeedBytes: number;
 }
 
-export const noShortages: Shortages = { count: 0, needBytes: 0 };
+export const noShortages: Shortages = { count: 0, needBytes: 0, gpuNeedBytes: 0 };
 
 /** Returns a key that is equal for the tasks that may wait behind each other. See `ReadyQueue`. */
 export function queueKey(
@@ -274,9 +276,13 @@ export class ActiveTask implements ReadyTask {
   }
 
   /** The task must not be queued. */
-  recordShortage(needBytes: number): void {
-    const { count, needBytes: before } = this.shortages;
-    this.shortages = { count: count + 1, needBytes: Math.max(before, needBytes) };
+  recordShortage({ needBytes = 0, gpuNeedBytes = 0 }: Partial<Shortages>): void {
+    const before = this.shortages;
+    this.shortages = {
+      count: before.count + 1,
+      needBytes: Math.max(before.needBytes, needBytes),
+      gpuNeedBytes: Math.max(before.gpuNeedBytes, gpuNeedBytes),
+    };
     this.demandKey = this.#demandKey();
   }
 
@@ -294,7 +300,7 @@ export class ActiveTask implements ReadyTask {
     const groupId = this.array?.id ?? this.serviceId;
     const key = queueKey(this.demand, this.priority, groupId, this.failures);
     if (this.recalledFor === null && this.shortages.count === 0) return key;
-    return `${this.recalledFor} ${this.shortages.needBytes} ${key}`;
+    return `${this.recalledFor} ${this.shortages.needBytes} ${this.shortages.gpuNeedBytes} ${key}`;
   }
 
   /** The spec that describes the kind of work. All items of an array have the same. */

@@ -9,6 +9,7 @@ import { type ActiveTask, type Contender, rulesOutNode } from './active-task.ts'
 import { isIdleProbeDue, type Standing, standings, type Use } from './array-results.ts';
 import type { ArrayRun, Bundles } from './bundles.ts';
 import type { Experience } from './experience.ts';
+import { type BusyGpus, gpuMisfitOn } from './gpu-packing.ts';
 import { itemsFinishedSooner } from './hold-back.ts';
 import type { NodeSet } from './node-set.ts';
 import { fitsWithout } from './placement/fits-without.ts';
@@ -33,6 +34,7 @@ export type Avoidance =
   /** The task could not start on the node, or has proved too large for it. */
   | { readonly rule: 'not started'; readonly reason: string }
   | Misfit
+  | BusyGpus
   /** An earlier attempt has failed on the node, and another node has room. */
   | { readonly rule: 'failed here' }
   /** The node's streak of failures in the job array. See array-results.ts. */
@@ -49,7 +51,7 @@ export type Avoidance =
 export interface AvoidanceSources {
   readonly nodeSet: Pick<NodeSet, 'values' | 'get'>;
   readonly bundles: Bundles;
-  readonly experience: Pick<Experience, 'slownessFor' | 'memoryUseOf'>;
+  readonly experience: Pick<Experience, 'slownessFor' | 'memoryUseOf' | 'gpuUseOf'>;
   taskOf(this: void, id: string): ActiveTask | undefined;
 }
 
@@ -98,6 +100,12 @@ export class Avoidances {
     const misfit = misfitOn(this.#sources, task, node);
     if (misfit && (misfit.rule === 'crowded' || this.#isServedByLarger(task, run, node, misfit)))
       return misfit;
+    const gpuMisfit = gpuMisfitOn(this.#sources, task, node, () =>
+      this.#untriedNodes(task).filter(
+        (other) => suits(task, other) && (run === null || this.#isUsable(task, run, other)),
+      ),
+    );
+    if (gpuMisfit) return gpuMisfit;
     const use = this.#useOf(task, run, node);
     if (use === 'as fallback' && this.#hasRoomElsewhere(task, run)) return { rule: 'failed here' };
     const exclusion = use === 'as probe' && run && this.#exclusionOf(task, run, node);
@@ -191,7 +199,8 @@ export class Avoidances {
         (other) =>
           this.#useOf(task, run, other) === 'always' &&
           this.#hasRoom(task, other) &&
-          misfitOn(this.#sources, task, other) === null,
+          misfitOn(this.#sources, task, other) === null &&
+          gpuMisfitOn(this.#sources, task, other, () => this.#untriedNodes(task)) === null,
       );
     return areEnough(task, others);
   }

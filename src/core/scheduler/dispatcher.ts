@@ -14,7 +14,7 @@
 
 import type { AccountLimits } from '../../domain/roles.ts';
 import { lesserRole } from '../../domain/roles.ts';
-import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
+import { type AttemptOutcome, shortageOf } from '../../domain/tasks/outcome.ts';
 import { isAdoptable, publicTitle, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
 import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
@@ -39,6 +39,7 @@ import { Experience, reasonLengthMax } from './experience.ts';
 import { Shares } from './fair-share.ts';
 import { faultOf } from './fault.ts';
 import { chooseDistinct, failedToPrepare, isHeld, rendezvousOf, stopsJob } from './gang.ts';
+import { packedGpusOf, recordGpuShortage } from './gpu-packing.ts';
 import type { AttemptSummary } from './link-messages.ts';
 import { Metering } from './metering.ts';
 import type { NodeInput } from './node-input.ts';
@@ -567,7 +568,7 @@ export class Dispatcher {
     // its next report the baseline.
     task.meteredCpuMs = sentMs === null ? null : 0;
     if (sentMs === null) this.#bundles.rejoin(task);
-    node.hold(task.id, task.demand, sentMs);
+    node.hold(task.id, task.demand, sentMs, packedGpusOf(this.#sources, task, node));
     if (task.record.group?.kind === 'service') node.allocation.replicas.add(task.id);
     if (node.allocation.waiting.has(task.id)) return;
     this.#bundles.open(at, task, node);
@@ -1049,7 +1050,10 @@ export class Dispatcher {
     node: SchedulerNode,
     outcome: AttemptOutcome,
   ): NodeSearch {
-    const alone = recordShortage(this.#sources, at, task, node, outcome);
+    const alone =
+      shortageOf(outcome) === 'gpu_memory'
+        ? recordGpuShortage(this.#sources, at.wallMs, task, node, outcome)
+        : recordShortage(this.#sources, at, task, node, outcome);
     if (!mayRunAgain(task))
       return {
         tried: [],

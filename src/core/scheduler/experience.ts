@@ -26,6 +26,7 @@ export const reasonLengthMax = 300;
 export class Experience {
   readonly #history = new RunHistory();
   readonly #memory = new MemoryHistory();
+  readonly #gpuMemory = new MemoryHistory();
   readonly #nodes: NodeSet;
   readonly #bundles: Bundles;
 
@@ -50,6 +51,12 @@ export class Experience {
     if (this.#memory.isEmpty) return noUse;
     const own = array && this.#memory.get(array.id);
     return own ?? this.#memory.get(kindOf(account, template)) ?? noUse;
+  }
+
+  /** Like `memoryUseOf`, for each GPU of a packed task. Undefined if no such task has been measured. */
+  gpuUseOf({ account, template, array }: Contender): MemoryUse | undefined {
+    const own = array && this.#gpuMemory.get(array.id);
+    return own ?? this.#gpuMemory.get(kindOf(account, template));
   }
 
   /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */
@@ -122,7 +129,11 @@ export class Experience {
     this.#history.record(kind, outcome, { cohortId, run, reportedOf });
     // An untrusted node could keep the work off the other nodes by reporting a large peak.
     if (this.#nodes.get(nodeId)?.isUntrusted) return;
-    const peakBytes = outcome.usage?.anon_peak_bytes ?? 0;
+    const { anon_peak_bytes: peakBytes = 0, gpu_memory_peak_bytes: gpuBytes } = outcome.usage ?? {};
+    // Any other task's peak may be what its framework has taken in advance.
+    if (gpuBytes && demand.gpus?.isPacked)
+      for (const key of cohortId === '' ? [kind] : [kind, cohortId])
+        this.#gpuMemory.add(key, gpuBytes, true);
     this.#memory.add(kind, peakBytes);
     // Even small items must replace the estimate that the array has inherited from its kind.
     if (cohortId !== '')

@@ -2,10 +2,24 @@
 
 import type { ActiveTask } from './active-task.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
-import { powerByTask, UsageMeter, type UsageRow, unassigned } from './usage-meter.ts';
+import { type Amounts, powerByTask, UsageMeter, type UsageRow, unassigned } from './usage-meter.ts';
 
 /** A longer gap between samples means that the controller stalled, so the power in between is unknown. */
 const sampleGapMsMax = 60_000;
+
+function gpuAmountsOf(
+  { gpus }: SchedulerNode,
+  taskId: string,
+  elapsedMs: number,
+): Partial<Amounts> {
+  const amounts = { gpuMs: 0, gpuUsedMs: 0, gpuPeakBytes: gpus.activity.peakOf(taskId) };
+  for (const uuid of gpus.reservations.of(taskId)) {
+    const ms = elapsedMs / gpus.reservations.holdersOf(uuid).length;
+    amounts.gpuMs += ms;
+    amounts.gpuUsedMs += (ms * (gpus.all.find((gpu) => gpu.uuid === uuid)?.loadPercent ?? 0)) / 100;
+  }
+  return amounts;
+}
 
 export class Metering {
   readonly #meter = new UsageMeter();
@@ -25,8 +39,7 @@ export class Metering {
     const cpuMsMax = ((elapsedMs + sampleGapMsMax) * node.capacity.milliCpus) / 1000;
     this.#meter.add(task.account, node.id, {
       cpuMs: (elapsedMs * resources.milliCpus) / 1000,
-      gpuMs:
-        elapsedMs * (gpus?.isAll ? node.gpus.reservations.of(task.id).length : (gpus?.count ?? 0)),
+      ...(gpus && gpuAmountsOf(node, task.id, elapsedMs)),
       cpuUsedMs: Math.min(cpuMsMax, Math.max(0, (cpuMs ?? 0) - meteredCpuMs)),
     });
     task.meteredMs = nowMs;

@@ -16,6 +16,7 @@ import { NodeObservations } from './observations.ts';
 import { NodeOrphans } from './orphans.ts';
 import { noResources, type ShareServer } from './placement/candidate.ts';
 import type { Demand } from './placement/demand.ts';
+import type { PackedGpus } from './placement/gpu-reservations.ts';
 import { NodeGpus } from './placement/node-gpus.ts';
 import type { RankedNode } from './placement/rankings.ts';
 import { freeMemory } from './placement/rules.ts';
@@ -391,7 +392,9 @@ export class SchedulerNode implements RankedNode {
     const mayFitNow =
       freeMemory(this) >= memoryBytes ||
       this.diskFreeBytes >= diskBytes ||
-      (isGpu && hasMoreGpuCapacity);
+      (isGpu && hasMoreGpuCapacity) ||
+      // Any measurement can admit another packed task.
+      this.gpus.reservations.hasPacked;
     if (mayFitNow) this.#missed = nothingMissed;
     const hasOtherGpus = signature !== this.gpus.signature;
     if (hasOtherGpus) this.resized();
@@ -427,11 +430,12 @@ export class SchedulerNode implements RankedNode {
     if (!this.isOutbound) this.contact.setGossipVerdict(verdict);
   }
 
-  hold(taskId: string, demand: Demand, sentMs: number | null): void {
+  hold(taskId: string, demand: Demand, sentMs: number | null, packed?: PackedGpus): void {
     this.allocation.hold(taskId, demand, sentMs);
     this.volumes.hold(taskId, demand, this.id);
     this.shareWriters.hold(taskId, this, demand);
-    if (demand.gpus) this.#reserveGpus(taskId, demand, this.gpus.pick(demand.gpus) ?? []);
+    if (demand.gpus)
+      this.#reserveGpus(taskId, demand, packed ?? { uuids: this.gpus.pick(demand.gpus) ?? [] });
     // A task with caches leaves them on the node, which makes the node a better choice for other
     // tasks that use them. Any other task only makes the node fuller.
     if (demand.caches.length > 0) this.changed();
@@ -464,13 +468,18 @@ export class SchedulerNode implements RankedNode {
    * store GPU assignments, so this is how it recovers them after a restart.
    */
   holdGpus(taskId: string, demand: Demand, uuids: readonly string[]): void {
-    this.#reserveGpus(taskId, demand, uuids);
+    this.#reserveGpus(taskId, demand, { uuids });
     this.changed();
   }
 
-  #reserveGpus(taskId: string, demand: Demand, uuids: readonly string[]): void {
-    const memoryBytes = demand.gpus?.memoryBytes ?? null;
-    this.gpus.reservations.reserve(taskId, { uuids, memoryBytes });
+  #reserveGpus(taskId: string, demand: Demand, gpus: PackedGpus): void {
+    const { memoryBytes = null, isPacked } = demand.gpus ?? {};
+    this.gpus.reservations.reserve(taskId, {
+      ...gpus,
+      memoryBytes,
+      isPacked,
+      isService: demand.isService,
+    });
   }
 
   /** Frees a task's resources. Returns false if the node did not hold the task. */

@@ -1,6 +1,6 @@
 /**
  * Fits jobs without a memory limit to each node's memory, and handles a *shortage*: a job has failed because
- * its node had no memory or disk space left.
+ * its node had no memory or disk space left. gpu-packing.ts does the same for GPU memory.
  *
  * Measured peaks decide how many jobs start on a node. A shortage shows that they were missing or too low:
  * - If the job had company, it runs again and expects to need more. Its array gets a *ceiling* on that node,
@@ -13,7 +13,7 @@
 import { defaultMemoryBytes, memoryReserveOf } from '../../domain/nodes/resources.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { type AttemptOutcome, type Shortage, shortageOf } from '../../domain/tasks/outcome.ts';
-import { companyFractionMin, hasMemoryLimit } from '../../domain/tasks/shortage.ts';
+import { companyFractionMin, hasMemoryLimit, shortageNames } from '../../domain/tasks/shortage.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { ActiveTask, Contender } from './active-task.ts';
@@ -24,8 +24,10 @@ import type { NodeSet } from './node-set.ts';
 import {
   atLeast,
   bytesTogether,
+  largerFactor,
   type MemoryUse,
   memoryBytesMax,
+  needAfter,
   noUse,
 } from './placement/memory-use.ts';
 import { firstFailedRule } from './placement/place.ts';
@@ -33,12 +35,8 @@ import { isTrustedFor } from './placement/trust.ts';
 import type { SchedulerNode } from './scheduler-node.ts';
 import { jobsOn } from './vacancies.ts';
 
-/** A node counts as larger only by this factor, because equal machines report slightly different sizes. */
-const largerFactor = 1.1;
 /** Results arrive in any order, so a job that has ended this recently may have caused the shortage. */
 const companyMs = 5000;
-/** A job was still growing when it was stopped, so it expects this much more than its peak. */
-const growthFactor = 1.25;
 /** A ceiling rises after this many successes of the array. The number grows with each rise that fails. */
 const riseSuccesses = 16;
 const riseBackoffFactor = 4;
@@ -123,9 +121,11 @@ export function recordShortage(
   const peakBytes = Math.min(reportedBytes, memoryBytesMax);
   const isAlone = !hadCompany(sources, at, task, node);
   const isFirst = task.shortages.count === 0;
-  const needBytes = resource === 'memory' ? nextNeedOf(task, node, peakBytes, isAlone) : 0;
+  const room = { wholeBytes: usableBytesOf(node), jobCount: node.attemptCount, isAlone };
+  const needBytes =
+    resource === 'memory' ? needAfter({ ...task.shortages, ...room, peakBytes }) : 0;
   // An untrusted node could invent its peak and its size, and so make the job claim a whole trusted node.
-  task.recordShortage(node.isUntrusted ? task.shortages.needBytes : Math.round(needBytes));
+  task.recordShortage(node.isUntrusted ? {} : { needBytes: Math.round(needBytes) });
   const isOtherLarger = (other: SchedulerNode) =>
     isTrustedFor(other, task.template) && isLarger(sources, resource, other, node);
   const run = sources.bundles.runOf(task);
@@ -148,7 +148,7 @@ export function recordShortage(
   const tooSmall = sources.nodeSet.values().filter((other) => !isOtherLarger(other));
   task.recordFailure([...tooSmall.map(({ id }) => id)], {
     fault: 'size',
-    reason: `the task needs a node with more ${resource === 'disk' ? 'disk space' : resource} than ${node.name}`,
+    reason: `the task needs a node with more ${shortageNames[resource]} than ${node.name}`,
     at: at.wallMs,
   });
   return reason;
@@ -156,19 +156,6 @@ export function recordShortage(
 
 export function mayRunAgain({ shortages }: ActiveTask): boolean {
   return shortages.count <= taskLimits.shortageRerunsMax;
-}
-
-/** The expectation grows with each shortage. From the third, the job expects the whole node. */
-function nextNeedOf(
-  { shortages }: ActiveTask,
-  node: SchedulerNode,
-  peakBytes: number,
-  isAlone: boolean,
-): number {
-  const wholeBytes = usableBytesOf(node);
-  if (isAlone || shortages.count >= 2) return Math.max(wholeBytes, peakBytes, shortages.needBytes);
-  const firstBytes = peakBytes > 0 ? growthFactor * peakBytes : wholeBytes / node.attemptCount;
-  return Math.max(firstBytes, Math.min(wholeBytes, 2 * shortages.needBytes));
 }
 
 function hadCompany(sources: Sources, at: Moment, task: ActiveTask, node: SchedulerNode): boolean {

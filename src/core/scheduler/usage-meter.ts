@@ -7,7 +7,12 @@ export interface Amounts {
   cpuMs: number;
   /** Measured CPU time. */
   cpuUsedMs: number;
+  /** Reserved GPUs multiplied by time. The tasks on a shared GPU have equal parts of it. */
   gpuMs: number;
+  /** The same, multiplied by the GPUs' utilisation. */
+  gpuUsedMs?: number;
+  /** The most memory that one task has used on one GPU. */
+  gpuPeakBytes?: number;
   energyJoules: number;
 }
 
@@ -25,6 +30,8 @@ export function addAmounts(sum: Amounts, more: Partial<Amounts>): void {
   sum.cpuMs += more.cpuMs ?? 0;
   sum.cpuUsedMs += more.cpuUsedMs ?? 0;
   sum.gpuMs += more.gpuMs ?? 0;
+  if (more.gpuUsedMs) sum.gpuUsedMs = (sum.gpuUsedMs ?? 0) + more.gpuUsedMs;
+  if (more.gpuPeakBytes) sum.gpuPeakBytes = Math.max(sum.gpuPeakBytes ?? 0, more.gpuPeakBytes);
   sum.energyJoules += more.energyJoules ?? 0;
 }
 

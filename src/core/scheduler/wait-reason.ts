@@ -3,6 +3,7 @@
 import { versionProblemText } from '../../domain/nodes/liveness.ts';
 import { timedSpec } from '../../domain/tasks/assignment.ts';
 import { publicTitle } from '../../domain/tasks/records.ts';
+import { shortageNames } from '../../domain/tasks/shortage.ts';
 import { progressOf } from '../../domain/tasks/states.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -94,7 +95,9 @@ function describeObstacle(obstacle: Obstacle): string {
       return `the job array avoids the node, where ${obstacle.count} attempts in a row have failed${obstacle.startError === null ? '' : ` (${obstacle.startError})`}`;
     case 'crowded':
     case 'too small':
-      return describeMisfit(obstacle);
+      return 'areGpusBusy' in obstacle
+        ? 'the GPUs are fully loaded, or their tasks have not been measured yet'
+        : describeMisfit(obstacle);
     case 'recalled':
       return `${obstacle.node} will start the task sooner`;
     case 'slower':
@@ -105,8 +108,8 @@ function describeObstacle(obstacle: Obstacle): string {
 function describeMisfit({ rule, resource, slots, needBytes }: Misfit): string {
   const cause =
     needBytes === undefined
-      ? `the node has run out of ${resource === 'disk' ? 'disk space' : resource}`
-      : `the task is expected to need ${formatSize(needBytes)} of memory`;
+      ? `the node has run out of ${shortageNames[resource]}`
+      : `the task is expected to need ${formatSize(needBytes)} of ${shortageNames[resource]}`;
   if (rule === 'too small') return `${cause}, so it waits for a larger node`;
   return slots > 0
     ? `${cause}, so the job array runs ${slots} at a time there`

@@ -1,5 +1,7 @@
 /** Diagnoses why a task's command could not be executed. */
+
 import { posix } from 'node:path';
+import { hiddenOnPath, optRemedy } from '../../domain/runtimes/opt-directories.ts';
 import { isWindows } from '../../lib/operating-system.ts';
 import type { FailedStart } from './ports/work-files.ts';
 
@@ -57,6 +59,9 @@ export async function explainStartFailure(
   const [, interpreter] = /^#!\s*(\S+)/.exec(head?.toString('latin1') ?? '') ?? [];
   if (interpreter !== undefined)
     return `${program} needs the interpreter ${interpreter}, which was not found`;
+  const inOpt = hiddenOnPath(program, []);
+  if (inOpt.length > 0)
+    return `${program} is not installed, or is hidden from tasks; to show it, ${optRemedy(inOpt)}`;
   if (program.includes('/')) return `${program} does not exist; upload it with --input`;
   if (isWindows)
     return `command not found: ${program}; built-in commands, batch files and command lines need cmd /c`;

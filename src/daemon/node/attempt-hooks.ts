@@ -8,7 +8,9 @@ import { taskInputsHook } from '../../core/tasks/pipelines/attempt-hook.ts';
 import { receiptHook } from '../../core/tasks/receipts/attempt-hook.ts';
 import type { FrozenAttempts } from '../../core/worker/model/frozen-attempts.ts';
 import type { AttemptHook } from '../../core/worker/node/attempt-hook.ts';
+import { type GpuHookDeps, gpusHook } from '../../core/worker/node/hooks/gpus.ts';
 import { healthHook } from '../../core/worker/node/hooks/health.ts';
+import { hiddenEnvironmentHook } from '../../core/worker/node/hooks/hidden-environment.ts';
 import { portsHook } from '../../core/worker/node/hooks/host-ports.ts';
 import { imageHook } from '../../core/worker/node/hooks/image.ts';
 import { inputsHook } from '../../core/worker/node/hooks/inputs.ts';
@@ -44,12 +46,14 @@ export interface HookDeps
     > {
   readonly log: Log;
   readonly probe: ShortageDeps['probe'];
+  readonly sampler: GpuHookDeps['sampler'];
   readonly identity: Pick<NodeContext['identity'], 'nodeId' | 'sign'>;
   readonly forwardOutput: NodeContext['telemetry']['forwardOutput'];
   readonly ports: NodeWorkerDeps['ownPorts'];
   readonly link: Pick<LinkClient, 'request'>;
   readonly files: ControllerFiles;
   readonly sharesPrivateImages: boolean;
+  readonly hiddenOnPath?: readonly string[];
   readonly machineMode: { isLent(): boolean };
   readonly frozen?: FrozenAttempts;
   readonly packagesHook?: AttemptHook;
@@ -78,8 +82,11 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     stdinHook(deps),
     healthHook(deps),
     progressHook(deps),
+    // Before the shortages of the machine, which would misread its kills.
+    gpusHook(deps),
     shortageHook(deps),
     stdoutHook(deps),
+    hiddenEnvironmentHook(deps),
     outputsHook(deps),
     originalsHook(deps),
     regionOutputsHook(deps),

@@ -70,7 +70,8 @@ export class Node implements Host {
   localWork(): LocalWork {
     const { tasks, controlLink } = this.worker ?? {};
     const isConnected = controlLink?.isConnected() ?? this.#deps.controller() !== null;
-    return { worker: tasks?.worker ?? null, testStorage: tasks?.testStorage, isConnected };
+    const { worker = null, testStorage, hiddenOnPath } = tasks ?? {};
+    return { worker, testStorage, hiddenOnPath, isConnected };
   }
 
   promote(request: PromotionRequest): Promise<PromotionView> {

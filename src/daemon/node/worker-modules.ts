@@ -121,6 +121,7 @@ export function createWorkerModules(
     slurmHook: slurmHook(context, adapters),
     coordinatorHook: coordinatorHook(context, adapters),
     frozen,
+    sampler: measuring,
     clock: context.clock,
     log: context.log,
     identity: context.identity,

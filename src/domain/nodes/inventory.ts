@@ -70,6 +70,9 @@ export const GpuProcess = Type.Object({
 });
 export type GpuProcess = Static<typeof GpuProcess>;
 
+/** A GPU counts as used at or above this utilisation, which is more than rendering a desktop needs. */
+export const gpuBusyPercent = 50;
+
 export const Gpu = Type.Object({
   /** Index of the GPU on its node. */
   id: Count,
@@ -106,6 +109,8 @@ export const Gpu = Type.Object({
   /** CUDA compute capability, such as `8.9`. */
   compute_capability: Type.Optional(text(16)),
   is_mig_enabled: Type.Optional(Type.Boolean()),
+  /** The setting `worker.nvidia_gpus` leaves the GPU to the machine's owner. */
+  is_kept_back: Type.Optional(Type.Boolean()),
   /**
    * Whether the driver allows one compute process at a time or none. Absent means no restriction.
    */
@@ -214,6 +219,10 @@ export const AttemptLoad = Type.Object({
   cpu_percent: Type.Optional(Amount),
   cpu_ms: Type.Optional(Amount),
   memory_bytes: Type.Optional(Count),
+  /** The sum over the GPUs on which it has processes. */
+  gpu_memory_bytes: Type.Optional(Count),
+  /** The utilisation of those GPUs, each divided among its tasks. 100 is one GPU. */
+  gpu_percent: Type.Optional(Amount),
   output_loss: Type.Optional(
     Type.Enum(outputLosses, {
       description:

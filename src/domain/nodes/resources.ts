@@ -13,6 +13,8 @@ export interface LentGpu {
   readonly freeBytes: number;
   /** The CUDA compute capability, such as 8.9, or null if unknown. */
   readonly computeCapability: number | null;
+  /** Compute utilisation at the last measurement, in percent. */
+  readonly loadPercent: number;
   /** The higher of compute and memory utilisation, rounded to quarters (0–4) to ignore noise. */
   readonly utilisationQuarters: number;
   /** Temperature in tens of °C, rounded down. */
@@ -25,8 +27,10 @@ export interface LentGpu {
   readonly hasExternalProcesses: boolean;
   /** Whether this is the graphics unit of an AMD or Intel processor. */
   readonly isIntegrated: boolean;
-  /** Names the programs outside Muster if they hold much of the memory. Otherwise null. */
+  /** Names the programs outside Muster if they hold much memory, or keep the GPU busy. Otherwise null. */
   readonly outsideUse: string | null;
+  /** Whether the GPU is so empty that it satisfies a request for its nominal size. */
+  readonly isIdle: boolean;
   /** PCIe bandwidth, as the equivalent number of PCIe 1.0 lanes. */
   readonly pcieLanes: number;
   readonly selfTests?: readonly GpuTest[];
@@ -47,6 +51,8 @@ export interface GpuDemand {
   readonly isAll?: boolean;
   /** Memory to reserve on each shared GPU, which may be 0, or null for exclusive use. */
   readonly memoryBytes: number | null;
+  /** Whether the task shares GPUs by its measured use. `memoryBytes` is then 0. */
+  readonly isPacked?: boolean;
   /** Minimum compute capability, such as 8.6, or null for any. */
   readonly computeCapability: number | null;
   /** The task uses the first of these that the node has. */

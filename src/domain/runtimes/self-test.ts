@@ -15,6 +15,11 @@ export const SelfTest = Type.Object({
   network_features: Texts,
   oci_features: Texts,
   gpus: Type.Optional(Type.Array(Type.Object({ name: Type.String(), tests: Type.Array(GpuTest) }))),
+  hidden_on_path: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'the entries of /opt on the node’s PATH that tasks cannot see',
+    }),
+  ),
   storage: Type.Optional(Type.Array(StorageTest)),
   notes: Type.Array(Type.String(), { description: 'why features are missing, as `TOPIC: REASON`' }),
   limitations: Type.Optional(

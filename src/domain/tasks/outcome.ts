@@ -20,6 +20,10 @@ export const Usage = Type.Object({
   memory_peak_bytes: Type.Optional(Type.Number({ minimum: 0 })),
   /** The largest sample of the memory that no file backs, including the part that is in swap. */
   anon_peak_bytes: Type.Optional(Type.Number({ minimum: 0 })),
+  /** The largest sample of the memory of the attempt's processes on one GPU. */
+  gpu_memory_peak_bytes: Type.Optional(Count),
+  /** The mean utilisation of the attempt's GPUs, in percent. It includes the tasks that shared them. */
+  gpu_utilization: Type.Optional(Type.Number({ minimum: 0, maximum: 100 })),
   /** Number of the attempt's processes that the kernel's OOM killer terminated. */
   oom_kills: Type.Optional(Count),
   /** Size of the standard input, if the attempt read none of it. */
@@ -79,6 +83,7 @@ export type Transfers = Static<typeof Transfers>;
  * - `image_not_found`: the registry does not have the image.
  * - `image_volumes`: the node refused a replica, because a `VOLUME` of its image has no storage.
  * - `not_started`: the command could not be executed.
+ * - `out_of_gpu_memory`: a job lacked GPU memory that a neighbour held, or had no size to stay within.
  * - `out_of_memory`: a job without a memory limit was killed, because its node had no memory left.
  * - `packages_failed`: the node could not install the packages, and stderr is the installer's.
  * - `registry_login`: the registry requires a login for the image, which may also not exist.
@@ -92,6 +97,7 @@ export const attemptReasonCodes = [
   'image_not_found',
   'image_volumes',
   'not_started',
+  'out_of_gpu_memory',
   'out_of_memory',
   'packages_failed',
   'registry_login',
@@ -101,12 +107,13 @@ export const attemptReasonCodes = [
 ] as const;
 export type AttemptReasonCode = (typeof attemptReasonCodes)[number];
 
-export const shortages = ['memory', 'disk'] as const;
+export const shortages = ['memory', 'disk', 'gpu_memory'] as const;
 export type Shortage = (typeof shortages)[number];
 
 /** Returns the resource that the node lacked, if that has ended the attempt. */
 export function shortageOf(outcome: AttemptOutcome | null): Shortage | null {
   if (outcome?.reason_code === 'disk_full') return 'disk';
+  if (outcome?.reason_code === 'out_of_gpu_memory') return 'gpu_memory';
   return outcome?.reason_code === 'out_of_memory' ? 'memory' : null;
 }
 

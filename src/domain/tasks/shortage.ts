@@ -1,5 +1,12 @@
 /** Which tasks a node's lack of memory or disk space interrupts, instead of failing them. */
+import type { Shortage } from './outcome.ts';
 import type { TaskSpec } from './spec.ts';
+
+export const shortageNames: Readonly<Record<Shortage, string>> = {
+  memory: 'memory',
+  disk: 'disk space',
+  gpu_memory: 'GPU memory',
+};
 
 /** A job counts as alone if the others use less than this fraction of the node's memory. */
 export const companyFractionMin = 0.1;

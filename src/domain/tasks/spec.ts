@@ -668,7 +668,7 @@ export const RequestedSpec = Type.Object(
               minimum: 0,
               maximum: 64,
               description:
-                'number of GPUs; exclusive unless gpu_memory_bytes is set, which allows sharing',
+                'number of GPUs; exclusive unless gpu_memory_bytes or gpu_memory_auto is set',
             }),
             all_gpus: Type.Literal(true, {
               description: 'assign every suitable GPU of the node; `gpus` is then the minimum',
@@ -677,7 +677,10 @@ export const RequestedSpec = Type.Object(
               minimum: 0,
               maximum: 2 ** 50,
               description:
-                'free memory that each GPU must have; it is reserved for the task. 0 shares a GPU without a reservation',
+                'memory to reserve on each GPU; the task is stopped if it takes what another has reserved. 0 shares a GPU without a reservation',
+            }),
+            gpu_memory_auto: Type.Literal(true, {
+              description: 'share GPUs by the measured use of similar tasks, without a reservation',
             }),
             gpu_compute_capability: Type.Number({
               minimum: 1,

@@ -104,7 +104,11 @@ export function gpuStep(
       request.isolationLevel,
       [...command, JSON.stringify({ cuda, devices } satisfies GpuSelfTest)],
     );
-    return exit.exitCode === 0 ? null : stdout.trim().slice(0, 256) || explain(exit, stderr);
+    if (exit.exitCode === 0) return null;
+    const problem = stdout.trim().slice(0, 160) || explain(exit, stderr);
+    return request.confinement
+      ? `${problem}; if it works outside Landlock, get a sandbox with: sudo muster setup`
+      : problem;
   }
 
   return {

@@ -1,5 +1,7 @@
 /** Decides where the files of a GPU driver appear in an image, and how programs find them there. */
 
+import { imageShareVariables } from '../../domain/tasks/gpu-variables.ts';
+
 /** Every runtime can create mount points below /run, even in a read-only image. */
 export const gpuDirectory = '/run/muster-gpu';
 
@@ -50,7 +52,7 @@ export function gpuVariables(
     (binds ?? [])
       .map(({ target }) => target)
       .filter((it) => it.startsWith(`${gpuDirectory}/${directory}/`));
-  const variables: Record<string, string> = {};
+  const variables: Record<string, string> = { ...imageShareVariables(env) };
   const { PATH = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', LD_LIBRARY_PATH } =
     env;
   if (filesIn('bin').length > 0) variables['PATH'] = `${PATH}:${gpuDirectory}/bin`;

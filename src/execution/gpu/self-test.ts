@@ -6,7 +6,7 @@
  * It imports nothing of Muster, because a node that runs from source mounts only this file.
  */
 import { dlopen } from 'bun:ffi';
-import { openSync } from 'node:fs';
+import { openSync, readdirSync } from 'node:fs';
 
 /** The last argument, as JSON. */
 export interface GpuSelfTest {
@@ -20,9 +20,11 @@ function test({ cuda, devices }: GpuSelfTest): void {
     const { symbols } = dlopen(cuda, { cuInit: { args: ['int'], returns: 'int' } });
     const code = symbols.cuInit(0);
     if (code !== 0) throw new Error(`cuInit returned CUDA error ${code}`);
-  } else if (devices.some((path) => path.includes('/dri/')))
+  } else if (devices.some((path) => path.includes('/dri/'))) {
+    // libdrm finds GPUs by listing this directory.
+    readdirSync('/dev/dri');
     for (const path of devices) openSync(path, 'r+');
-  else throw new Error('its render node is missing');
+  } else throw new Error('its render node is missing');
 }
 
 try {

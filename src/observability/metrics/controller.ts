@@ -11,6 +11,7 @@ import type { ControllersView } from '../../core/high-availability/api.ts';
 import { needsAttention } from '../../core/high-availability/backups/model/status.ts';
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { NodeStatus } from '../../core/scheduler/node-status.ts';
+import { gpuProblemOf } from '../../domain/nodes/gpu-problem.ts';
 import type { Gpu } from '../../domain/nodes/inventory.ts';
 import type { ProcessMonitor, ProcessUsage } from '../../lib/ports/process.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
@@ -187,7 +188,7 @@ function measuredSamples({ name: node, metrics, gpus }: NodeStatus): readonly Sa
 
 function gpuSamples(node: string, gpu: Gpu): readonly Sample[] {
   const measured: Measured = {
-    muster_gpu_ok: Number((gpu.state ?? 'ok') === 'ok'),
+    muster_gpu_ok: Number(gpuProblemOf(gpu) === undefined),
     muster_gpu_memory_total_bytes: gpu.memory_total_bytes,
     muster_gpu_memory_used_bytes: gpu.memory_used_bytes,
     muster_gpu_utilization_ratio: ratio(gpu.utilization),

@@ -224,7 +224,10 @@ export const exportedMetrics = {
     'signal',
   ),
 
-  muster_gpu_ok: gauge('1 if the GPU works; 0 if it is lost or has no driver.', ...gpu),
+  muster_gpu_ok: gauge(
+    '1 if the GPU works; 0 if it is lost, has no driver, or cannot run tasks.',
+    ...gpu,
+  ),
   muster_gpu_memory_total_bytes: gauge('Total GPU memory.', ...gpu),
   muster_gpu_memory_used_bytes: gauge('GPU memory in use by all processes.', ...gpu),
   muster_gpu_utilization_ratio: gauge('Fraction of time that the GPU was busy.', ...gpu),

@@ -67,6 +67,8 @@ test('a stream starts with a snapshot of rounded values and continues with chang
       model: 'RTX',
       uuid: 'GPU-1',
       state: 'ok',
+      problem: null,
+      is_offered: true,
       vendor: null,
       bottleneck: null,
       is_pcie_limited: false,

@@ -93,9 +93,9 @@ export class FakeGpus {
     await writeFile(join(this.#directory, 'gpus'), cards.map((card) => lines[card]).join(''));
   }
 
-  /** Sets the processes that run on the first GPU. Each uses 900 MiB. */
-  async setProcesses(pids: readonly number[]): Promise<void> {
-    const lines = pids.map((pid) => `${rtx3090}, ${pid}, 900\n`);
+  /** Sets the processes that run on the first GPU. Each uses 900 MiB, unless `mebibytes` has its size. */
+  async setProcesses(pids: readonly number[], mebibytes: readonly number[] = []): Promise<void> {
+    const lines = pids.map((pid, at) => `${rtx3090}, ${pid}, ${mebibytes[at] ?? 900}\n`);
     await writeFile(join(this.#directory, 'processes'), lines.join(''));
   }
 }

@@ -3,10 +3,12 @@
  * small fluctuations do not cause updates. `NodeGpu` has the full data.
  */
 
+import { gpuProblemOf } from '../../../domain/nodes/gpu-problem.ts';
 import { Gpu } from '../../../domain/nodes/inventory.ts';
 import { nullable, Type, type Wire } from '../../../lib/schema.ts';
 import { named } from '../../../platform/http/api/endpoint.ts';
 import { LiveTable } from '../../../platform/http/model/live-table.ts';
+import { lentGpu } from '../../scheduler/placement/lent-gpu.ts';
 import { Node, type NodeView, nodeColumns } from '../api/nodes.ts';
 import type { Trend } from './model/node-columns.ts';
 import { type NodePage, type NodeTotals, noTotals } from './model/node-list.ts';
@@ -25,6 +27,8 @@ const InventoryGpu = Type.Object({
   model: Type.String(),
   uuid: nullable(Type.String()),
   state: Type.Enum(['ok', 'lost', 'no_driver']),
+  problem: nullable(Type.String({ description: 'what needs attention, e.g. `is lost`' })),
+  is_offered: Type.Boolean({ description: 'whether tasks can reserve the GPU' }),
   bottleneck: nullable(
     Type.String({ description: 'slowest PCIe link on the path, e.g. `3.0 x 4`' }),
   ),
@@ -109,12 +113,15 @@ const memoryStepBytes = 16 << 20;
 /** @param holders The tasks that have reserved the GPU. */
 export function gpuView(gpu: Gpu, holders: readonly GpuUserView[]): InventoryGpuView {
   const { id, vendor, model, uuid, state = 'ok', pcie } = gpu;
+  const problem = gpuProblemOf(gpu) ?? null;
   return {
     id,
     ...(vendor && { vendor }),
     model,
     uuid: uuid ?? null,
     state,
+    problem,
+    is_offered: problem === null && lentGpu(gpu) !== undefined,
     bottleneck: pcie?.bottleneck ?? null,
     is_pcie_limited: pcie?.limited_by !== undefined,
     memory_total_bytes: gpu.memory_total_bytes ?? null,

@@ -103,11 +103,15 @@ export interface GpuAccess {
   readonly devices: readonly string[];
   /** Environment variables that select the GPUs for the vendor libraries. */
   readonly env: Readonly<Record<string, string>>;
+  /** The memory of the largest of the GPUs. Absent if it is unknown. */
+  readonly memoryBytes?: number;
 }
 
 export interface GpuTestListener {
   /** The isolation levels that tasks may use now. */
   levels(): readonly IsolationLevel[];
+  /** Whether Landlock restricts tasks at the level `limits`. */
+  confinesTasks(): boolean;
   changed(): void;
 }
 

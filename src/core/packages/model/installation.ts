@@ -37,8 +37,11 @@ export function installationOf(spec: TaskSpec): Installation {
     entries
       .filter(isPackageInput)
       .map((entry) => ({ ...entry, path: entry.path.replace(packageInputsDirectory, 'files') }));
-  const { gpus, gpu_memory_bytes, gpu_compute_capability, all_gpus } = spec.resources ?? {};
-  const hasGpus = Boolean(gpus ?? gpu_memory_bytes ?? gpu_compute_capability ?? all_gpus);
+  const { gpus, gpu_memory_bytes, gpu_memory_auto, gpu_compute_capability, all_gpus } =
+    spec.resources ?? {};
+  const hasGpus = Boolean(
+    gpus ?? gpu_memory_bytes ?? gpu_memory_auto ?? gpu_compute_capability ?? all_gpus,
+  );
   return {
     packages: { ...packages, names: [...new Set(packages.names)].sort() },
     inputs: moved(inputs),

@@ -299,7 +299,8 @@ function gpuDemandOf(
   acceptable: Demand['isolationLevels'],
 ): GpuDemand | null {
   const { resources: requested = {} } = spec;
-  const { gpu_memory_bytes: memoryBytes = null, gpu_compute_capability: capability } = requested;
+  const { gpu_memory_auto: isPacked, gpu_compute_capability: capability } = requested;
+  const memoryBytes = requested.gpu_memory_bytes ?? (isPacked ? 0 : null);
   const impliesGpu = memoryBytes !== null || capability !== undefined || requested.all_gpus;
   const count = requested.gpus ?? (impliesGpu ? 1 : 0);
   if (count === 0) return null;
@@ -309,6 +310,7 @@ function gpuDemandOf(
   return {
     count,
     ...(requested.all_gpus && { isAll: true }),
+    ...(isPacked && { isPacked }),
     runtimes,
     selector: spec.requirements?.node,
     memoryBytes,
@@ -328,7 +330,14 @@ export function demandKey(demand: Demand): string {
     resources.memoryBytes,
     demand.nodeCount,
     demand.isService,
-    gpus && [gpus.count, gpus.isAll, gpus.runtimes, gpus.memoryBytes, gpus.computeCapability],
+    gpus && [
+      gpus.count,
+      gpus.isAll,
+      gpus.isPacked,
+      gpus.runtimes,
+      gpus.memoryBytes,
+      gpus.computeCapability,
+    ],
     demand.diskBytes,
     demand.timeoutMs,
     demand.driver,

@@ -5,7 +5,14 @@ export interface GpuReservation {
   readonly uuids: readonly string[];
   /** Memory reserved on each GPU, or null for exclusive use. */
   readonly memoryBytes: number | null;
+  /** See `GpuDemand.isPacked`. */
+  readonly isPacked?: boolean | undefined;
+  /** What a packed task is known to need. No later reservation may count on that memory. */
+  readonly expectedBytes?: number;
+  readonly isService?: boolean;
 }
+
+export type PackedGpus = Pick<GpuReservation, 'uuids' | 'expectedBytes'>;
 
 export interface GpuHolder {
   readonly taskId: string;
@@ -18,13 +25,34 @@ export interface GpuHolder {
  */
 export class GpuReservations {
   readonly #held = new Map<string, GpuReservation>();
+  readonly #withCompany = new Set<string>();
 
   reserve(taskId: string, reservation: GpuReservation): void {
-    if (reservation.uuids.length > 0) this.#held.set(taskId, reservation);
+    if (reservation.uuids.length === 0) return;
+    for (const [otherId, { uuids, isService }] of this.#held) {
+      if (otherId === taskId || !uuids.some((uuid) => reservation.uuids.includes(uuid))) continue;
+      if (!isService) this.#withCompany.add(taskId);
+      if (!reservation.isService) this.#withCompany.add(otherId);
+    }
+    this.#held.set(taskId, reservation);
+  }
+
+  /** Whether another job has held one of the task's GPUs at any time. Services do not count. */
+  hadCompany(taskId: string): boolean {
+    return this.#withCompany.has(taskId);
+  }
+
+  expectedBytesOf(taskId: string): number {
+    return this.#held.get(taskId)?.expectedBytes ?? 0;
+  }
+
+  get hasPacked(): boolean {
+    return this.#held.values().some(({ isPacked }) => isPacked);
   }
 
   release(taskId: string): void {
     this.#held.delete(taskId);
+    this.#withCompany.delete(taskId);
   }
 
   entries(): Iterable<readonly [taskId: string, reservation: GpuReservation]> {

@@ -1,4 +1,4 @@
-/** Estimates how much memory jobs without a memory limit use, alone and side by side. */
+/** Estimates how much memory or GPU memory jobs without a size use, alone and side by side. */
 import { defaultMemoryBytes } from '../../../domain/nodes/resources.ts';
 import { setNewest } from '../../../lib/set-newest.ts';
 
@@ -10,6 +10,10 @@ const keysMax = 2000;
 export const memoryBytesMax = 2 ** 44;
 /** Jobs of unequal size rarely all peak together, so they get their mean and this many deviations. */
 const deviations = 2;
+/** A job was still growing when it was stopped, so it expects this much more than its peak. */
+const growthFactor = 1.25;
+/** Memory counts as larger only by this factor, because equal machines report slightly different sizes. */
+export const largerFactor = 1.1;
 
 /** The distribution of a job's peak, in bytes. */
 export interface MemoryUse {
@@ -29,6 +33,27 @@ export function atLeast(use: MemoryUse, bytes: number): MemoryUse {
 export function bytesTogether(uses: readonly MemoryUse[]): number {
   const sum = (field: keyof MemoryUse) => uses.reduce((total, use) => total + use[field], 0);
   return Math.min(sum('max'), sum('mean') + deviations * Math.sqrt(sum('variance')));
+}
+
+/** What a job had when it ran out of memory. */
+export interface Shortfall {
+  /** The number of its earlier shortages, and what it has expected to need since. */
+  readonly count: number;
+  readonly needBytes: number;
+  /** Its measured peak, or 0. */
+  readonly peakBytes: number;
+  /** The memory for all jobs, and the number of jobs that shared it. */
+  readonly wholeBytes: number;
+  readonly jobCount: number;
+  readonly isAlone: boolean;
+}
+
+/** The expectation grows with each shortage. From the third, the job expects all of the memory. */
+export function needAfter(shortfall: Shortfall): number {
+  const { count, needBytes, peakBytes, wholeBytes, jobCount, isAlone } = shortfall;
+  if (isAlone || count >= 2) return Math.max(wholeBytes, peakBytes, needBytes);
+  const firstBytes = peakBytes > 0 ? growthFactor * peakBytes : wholeBytes / jobCount;
+  return Math.max(firstBytes, Math.min(wholeBytes, 2 * needBytes));
 }
 
 /** The recent peaks of each job array, and of each kind of task. */

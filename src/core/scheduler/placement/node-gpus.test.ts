@@ -5,7 +5,8 @@ import * as fc from '../../../../tests/support/properties.ts';
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import type { GpuDemand } from '../../../domain/nodes/resources.ts';
 import { testGpu } from '../testing/cluster.ts';
-import { lentGpu, NodeGpus } from './node-gpus.ts';
+import { lentGpu } from './lent-gpu.ts';
+import { NodeGpus } from './node-gpus.ts';
 
 const gib = 2 ** 30;
 const alone = (count = 1): GpuDemand => ({ count, memoryBytes: null, computeCapability: null });
@@ -22,6 +23,34 @@ function hold(all: NodeGpus, task: string, demand: GpuDemand): readonly string[]
   if (uuids) all.reservations.reserve(task, { uuids, memoryBytes: demand.memoryBytes });
   return uuids;
 }
+
+test('an idle GPU satisfies a request for the size under which it is sold, and no larger one', () => {
+  // The totals that nvidia-smi reports for the RTX 3060 and 4090, T4, L4, H100 and H200.
+  const totals = { 12: 12_288, 24.1: 24_564, 16: 15_360, 24.2: 23_034, 80: 81_559, 141: 143_771 };
+  for (const [sold, mebibytes] of Object.entries(totals)) {
+    const total = mebibytes * 2 ** 20;
+    const withFree = (free: number) =>
+      node(testGpu(0, { memory_total_bytes: total, memory_free_bytes: free }));
+    const idle = withFree(total - gib / 3);
+    const bytes = Math.floor(Number(sold)) * gib;
+    assert.equal(idle.couldFit(shared(bytes + gib)), false, sold);
+    assert.equal(withFree(total / 1.5).pick(shared(bytes)), null, sold);
+    assert.deepEqual(hold(idle, 'first', shared(bytes)), ['GPU-0'], sold);
+    assert.equal(idle.pick(shared(gib)), null, sold);
+  }
+});
+
+test('a GPU that is kept back, or that another program keeps busy, is not free', () => {
+  const kept = node(testGpu(0, { is_kept_back: true }));
+  assert.equal(kept.couldFit(alone()), false);
+  assert.match(kept.offer, /GPU 0 cannot be used: it is kept back by CUDA_VISIBLE_DEVICES/);
+  const processes = [{ pid: 7, name: 'python3', memory_bytes: gib / 2 }];
+  const busy = node(testGpu(0, { processes, utilization: 97 }));
+  assert.equal(busy.pick(alone()), null);
+  assert.equal(busy.pick({ ...shared(0), isPacked: true }), null);
+  assert.match(busy.describe(alone()), /is in use by python3 \(pid 7/);
+  assert.deepEqual(node(testGpu(0, { processes, utilization: 3 })).pick(alone()), ['GPU-0']);
+});
 
 test('unusable GPUs and integrated graphics are not lent', () => {
   assert.ok(lentGpu(testGpu(0)));

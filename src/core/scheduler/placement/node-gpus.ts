@@ -1,120 +1,27 @@
-/** Decides which of a node's GPUs are schedulable, and selects GPUs for a task. */
+/** Selects the GPUs of a node for a task. */
 
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import type { GpuDemand, LentGpu } from '../../../domain/nodes/resources.ts';
 import { gpuFailures } from '../../../domain/runtimes/gpu-runtimes.ts';
 import { printable } from '../../../lib/printable.ts';
+import { GpuActivity } from './gpu-activity.ts';
 import { GpuReservations } from './gpu-reservations.ts';
+import {
+  isDiscrete,
+  isNearlyEmpty,
+  lentGpu,
+  mebibytes,
+  nominalBytesOf,
+  whyNotUsable,
+} from './lent-gpu.ts';
 
 /** Maximum number of unusable GPUs per node that an explanation lists. */
 const brokenMax = 4;
-const namedProcessesMax = 3;
-/** A GPU with less memory than this is assumed to be integrated graphics that uses system RAM. */
-const lentMemoryBytesMin = 2 ** 30;
-
-/**
- * Converts an inventory GPU to the scheduler's view. Returns undefined if tasks cannot use it: it
- * is not responding, has no driver, has no dedicated memory, or is partitioned with MIG.
- */
-export function lentGpu(gpu: Gpu): LentGpu | undefined {
-  const { uuid, memory_free_bytes: freeBytes, is_memory_unified: isUnified = false } = gpu;
-  // Intel's cards, and some GPUs that share the system's RAM, report no memory size. Treat the size as 0,
-  // so that a task can reserve the whole GPU but cannot request a specific amount of its memory.
-  const needsNoSize = isUnified || (gpu.vendor === 'intel' && gpu.is_integrated === false);
-  const memoryBytes = gpu.memory_total_bytes ?? (needsNoSize ? 0 : undefined);
-  const isUsable = whyNotUsable(gpu) === undefined && gpu.is_mig_enabled !== true;
-  if (!isUsable || uuid === undefined || memoryBytes === undefined) return undefined;
-  if (memoryBytes < lentMemoryBytesMin && !needsNoSize) return undefined;
-  const capability = Number.parseFloat(gpu.compute_capability ?? '');
-  const usedByTask = new Map<string, number>();
-  for (const { task_id: taskId, memory_bytes: bytes = 0 } of gpu.processes ?? []) {
-    if (taskId !== undefined) usedByTask.set(taskId, (usedByTask.get(taskId) ?? 0) + bytes);
-  }
-  return {
-    id: gpu.id,
-    uuid,
-    model: gpu.model,
-    vendor: gpu.vendor,
-    memoryBytes,
-    freeBytes: freeBytes ?? memoryBytes,
-    utilisationQuarters: Math.round(4 * utilisation(gpu)),
-    temperatureBucket: Math.floor((gpu.temperature ?? 0) / 10),
-    isSaturatedOrHot: (gpu.utilization ?? 0) >= 90 || (gpu.temperature ?? 0) >= 85,
-    isExclusive: gpu.compute_mode === 'exclusive',
-    hasExternalProcesses:
-      gpu.processes?.some(({ task_id: taskId }) => taskId === undefined) ?? false,
-    isIntegrated: isIntegrated(gpu),
-    outsideUse: outsideUseOf(gpu),
-    pcieLanes: lanesOf(gpu.pcie?.bottleneck),
-    computeCapability: Number.isFinite(capability) ? capability : null,
-    usedByTask,
-    ...(gpu.self_tests && { selfTests: gpu.self_tests }),
-  };
-}
-
-/** NVIDIA's GPUs with unified memory, such as Jetson and DGX Spark, are built for computing. */
-function isIntegrated(gpu: Gpu): boolean {
-  return gpu.is_integrated ?? (gpu.is_memory_unified === true && gpu.vendor === 'amd');
-}
-
-/** A broken card counts, so that its work waits instead of running on the CPU or far more slowly. */
-function isDiscrete(gpu: Gpu): boolean {
-  return (
-    gpu.vendor === 'nvidia' ||
-    (!isIntegrated(gpu) && (gpu.state === 'lost' || lentGpu(gpu) !== undefined))
-  );
-}
-
-/**
- * Drivers list only compute processes. A desktop with a browser uses up to about 2 GiB without being listed,
- * and so does a game with far more. Memory without a process therefore has the higher threshold.
- */
-function outsideUseOf(gpu: Gpu): string | null {
-  const { memory_total_bytes: total = 0, memory_free_bytes: free = total, processes = [] } = gpu;
-  const bytesOf = (some: typeof processes) =>
-    some.reduce((sum, { memory_bytes: bytes = 0 }) => sum + bytes, 0);
-  const { outside = [], own = [] } = Object.groupBy(processes, (it) =>
-    it.task_id === undefined ? 'outside' : 'own',
-  );
-  if (bytesOf(outside) > Math.max(total / 4, 2 ** 30)) {
-    return outside
-      .toSorted((a, b) => bytesOf([b]) - bytesOf([a]))
-      .slice(0, namedProcessesMax)
-      .map((it) => `${printable(it.name)} (pid ${it.pid}, ${mebibytes(bytesOf([it]))})`)
-      .join(', ');
-  }
-  // Unified memory also holds the programs that do not use the GPU.
-  const usedBytes = gpu.is_memory_unified ? 0 : total - free - bytesOf(own);
-  return usedBytes > Math.max(total / 2, 2 ** 31)
-    ? `programs that the driver does not list (${mebibytes(usedBytes)})`
-    : null;
-}
-
-/** Returns a human-readable reason why the GPU is unusable, or undefined if it is usable. */
-function whyNotUsable({ state = 'ok', problem, compute_mode: mode }: Gpu): string | undefined {
-  if (state !== 'ok') return problem ?? 'the device is not responding';
-  return mode === 'prohibited'
-    ? 'its compute mode is prohibited (to allow it, run nvidia-smi -c 0)'
-    : undefined;
-}
-
-function utilisation(gpu: Gpu): number {
-  const { memory_total_bytes: total = 0, memory_free_bytes: free = total } = gpu;
-  return Math.max((gpu.utilization ?? 0) / 100, total > 0 ? 1 - free / total : 0);
-}
-
-/**
- * Converts a PCIe link such as `3.0 x 4` to the number of PCIe 1.0 lanes with the same bandwidth.
- * Each generation doubles the bandwidth.
- */
-function lanesOf(link: string | undefined): number {
-  const [, generation, width] = /^(\d)\.\d x (\d+)$/.exec(link ?? '') ?? [];
-  return generation === undefined ? 0 : 2 ** (Number(generation) - 1) * Number(width);
-}
 
 /** The GPUs of one node, with their latest measurements and reservations. */
 export class NodeGpus {
   readonly reservations = new GpuReservations();
+  readonly activity = new GpuActivity();
   #gpus: readonly LentGpu[] = [];
   /** Human-readable reasons why other GPUs of the node are unusable. */
   #broken: readonly string[] = [];
@@ -127,6 +34,7 @@ export class NodeGpus {
   recordMeasurement(gpus: readonly Gpu[]): boolean {
     const before = new Map(this.#gpus.map((gpu) => [gpu.uuid, gpu]));
     this.#gpus = gpus.map(lentGpu).filter((gpu) => gpu !== undefined);
+    this.activity.record(this.#gpus, this.reservations);
     this.#discrete = gpus.filter(isDiscrete);
     this.#broken = gpus
       .map((gpu) => ({ id: gpu.id, why: whyNotUsable(gpu) }))
@@ -154,7 +62,7 @@ export class NodeGpus {
       const memoryBytes = gpu.memory_total_bytes ?? lentGpu(gpu)?.memoryBytes ?? Infinity;
       const { vendor, model } = gpu;
       return (
-        memoryBytes >= (neededBytes ?? 0) &&
+        nominalBytesOf(memoryBytes) >= (neededBytes ?? 0) &&
         matchesSelector?.({ vendor, model, memoryBytes }) !== false
       );
     });
@@ -208,16 +116,30 @@ export class NodeGpus {
 
   /** Whether the node has enough suitable GPUs, ignoring current reservations. */
   couldFit(demand: GpuDemand): boolean {
-    return this.#gpus.filter((gpu) => this.#isEligible(gpu, demand)).length >= demand.count;
+    return this.eligible(demand).length >= demand.count;
+  }
+
+  /** The GPUs that suit the demand, ignoring current reservations. */
+  eligible(demand: GpuDemand): readonly LentGpu[] {
+    return this.#gpus.filter((gpu) => this.#isEligible(gpu, demand));
+  }
+
+  /** The GPUs that the reservations and other programs leave open for the demand. */
+  fitting(demand: GpuDemand): readonly LentGpu[] {
+    return this.#gpus.filter((gpu) => this.#fits(gpu, demand));
+  }
+
+  /** The number of GPUs that the task would get. */
+  countFor(demand: GpuDemand): number {
+    return Math.max(demand.count, demand.isAll ? this.eligible(demand).length : 0);
   }
 
   /**
    * Returns the UUIDs of the GPUs that the task would get, or null if too few are available now.
    */
   pick(demand: GpuDemand): readonly string[] | null {
-    const fitting = this.#gpus.filter((gpu) => this.#fits(gpu, demand));
-    const suitable = demand.isAll ? this.#gpus.filter((gpu) => this.#isEligible(gpu, demand)) : [];
-    const count = Math.max(demand.count, suitable.length);
+    const fitting = this.fitting(demand);
+    const count = this.countFor(demand);
     if (fitting.length < count) return null;
     // For a task that can share a GPU, prefer a GPU that other tasks already share, so that the
     // remaining GPUs stay free. Do not prefer a GPU that is saturated or hot.
@@ -226,8 +148,10 @@ export class NodeGpus {
     // A request without a size may need any amount, so such requests are spread instead.
     const crowd = (gpu: LentGpu) =>
       demand.memoryBytes === 0 ? this.reservations.holdersOf(gpu.uuid).length : 0;
+    const isNominal = (gpu: LentGpu) => this.availableBytes(gpu) < (demand.memoryBytes ?? 0);
     const order = fitting.toSorted(
       (a, b) =>
+        Number(isNominal(a)) - Number(isNominal(b)) ||
         crowd(a) - crowd(b) ||
         Number(isShared(b)) - Number(isShared(a)) ||
         (isShared(a) ? this.availableBytes(a) - this.availableBytes(b) : compareIdle(a, b)) ||
@@ -258,7 +182,9 @@ export class NodeGpus {
         ...unattributed.map(({ memoryBytes }) => memoryBytes || gpu.memoryBytes),
       ].reduce((sum, bytes) => sum + bytes, 0);
       const freeBytes = Math.min(gpu.memoryBytes, gpu.freeBytes + freedBytes);
-      return { ...gpu, freeBytes, outsideUse: unattributed.length > 0 ? null : gpu.outsideUse };
+      const outsideUse = unattributed.length > 0 ? null : gpu.outsideUse;
+      const isIdle = outsideUse === null && isNearlyEmpty(gpu.memoryBytes, freeBytes);
+      return { ...gpu, freeBytes, outsideUse, isIdle };
     });
     return next;
   }
@@ -272,7 +198,8 @@ export class NodeGpus {
     let bytes = gpu.freeBytes;
     for (const { taskId, memoryBytes } of this.reservations.holdersOf(gpu.uuid)) {
       if (memoryBytes === null) return 0;
-      bytes -= Math.max(0, memoryBytes - (gpu.usedByTask.get(taskId) ?? 0));
+      const claimedBytes = Math.max(memoryBytes, this.reservations.expectedBytesOf(taskId));
+      bytes -= Math.max(0, claimedBytes - (gpu.usedByTask.get(taskId) ?? 0));
     }
     return Math.max(0, bytes);
   }
@@ -291,6 +218,7 @@ export class NodeGpus {
     if (!this.reservations.isShareable(gpu.uuid)) return 'is held by a task';
     if (gpu.isExclusive && gpu.hasExternalProcesses)
       return 'allows one process at a time and is in use';
+    if (demand.isPacked && gpu.outsideUse !== null) return `is in use by ${gpu.outsideUse}`;
     if (demand.memoryBytes !== null) return `has ${mebibytes(this.availableBytes(gpu))} free`;
     if (!this.reservations.isFree(gpu.uuid)) return 'is shared by tasks';
     return gpu.outsideUse === null ? 'is free' : `is in use by ${gpu.outsideUse}`;
@@ -302,6 +230,9 @@ export class NodeGpus {
       return false;
     if (demand.memoryBytes === null)
       return gpu.outsideUse === null && this.reservations.isFree(gpu.uuid);
+    if (demand.isPacked && gpu.outsideUse !== null) return false;
+    // The driver keeps some memory, so no GPU ever has its nominal size free.
+    if (gpu.isIdle && this.reservations.isFree(gpu.uuid)) return true;
     const isShareable = this.reservations.isShareable(gpu.uuid);
     return isShareable && this.availableBytes(gpu) >= demand.memoryBytes;
   }
@@ -325,7 +256,7 @@ function compareIdle(a: LentGpu, b: LentGpu): number {
  */
 function isSuitable(gpu: LentGpu, demand: GpuDemand): boolean {
   const { memoryBytes, computeCapability } = demand;
-  const isLarge = memoryBytes === null || gpu.memoryBytes >= memoryBytes;
+  const isLarge = memoryBytes === null || nominalBytesOf(gpu.memoryBytes) >= memoryBytes;
   const isNew = computeCapability === null || (gpu.computeCapability ?? 0) >= computeCapability;
   return (
     isLarge &&
@@ -340,8 +271,6 @@ function failureOf({ selfTests = [] }: LentGpu, { runtimes = [] }: GpuDemand): r
   const tests = runtimes.flatMap((name) => selfTests.filter(({ runtime }) => runtime === name));
   return gpuFailures(tests.slice(0, 1));
 }
-
-const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;
 
 function kindText({ memoryBytes, computeCapability }: LentGpu): string {
   const size = memoryBytes === 0 ? 'unknown memory size' : mebibytes(memoryBytes);

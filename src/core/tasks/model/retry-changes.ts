@@ -33,10 +33,12 @@ export const TaskRetry = Type.Object(
 );
 export type TaskRetry = Static<typeof TaskRetry>;
 
-/** Resources that `changes` does not name keep their values, except that a count replaces `all_gpus`. */
+/** Resources that `changes` does not name keep their values, unless a change excludes them. */
 export function withRetryChanges(spec: TaskSpec, changes: Omit<RetryChanges, 'inputs'>): TaskSpec {
   const kept = { ...spec.resources };
   if (changes.resources?.gpus !== undefined) delete kept.all_gpus;
+  if (changes.resources?.gpu_memory_bytes !== undefined) delete kept.gpu_memory_auto;
+  if (changes.resources?.gpu_memory_auto) delete kept.gpu_memory_bytes;
   return {
     ...spec,
     ...(changes.resources && { resources: { ...kept, ...changes.resources } }),

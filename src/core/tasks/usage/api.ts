@@ -21,7 +21,15 @@ export const UsageReport = namedObject('UsageReport', {
       ),
       cpu_hours: Type.Number({ description: 'reserved CPUs multiplied by time' }),
       cpu_used_hours: Type.Number({ description: 'measured CPU time' }),
-      gpu_hours: Type.Number(),
+      gpu_hours: Type.Number({
+        description: 'reserved GPUs multiplied by time; tasks divide a shared GPU equally',
+      }),
+      gpu_used_hours: Type.Number({
+        description: '`gpu_hours` multiplied by the measured utilisation',
+      }),
+      gpu_memory_peak_bytes: nullable(
+        Type.Number({ description: 'the most that one task used on one GPU' }),
+      ),
       energy_kwh: nullable(Type.Number({ description: 'null if no power was measured' })),
     }),
   ),

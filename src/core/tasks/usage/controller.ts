@@ -103,6 +103,8 @@ export class Usage {
           cpu_hours: total.cpuMs / 3_600_000,
           cpu_used_hours: total.cpuUsedMs / 3_600_000,
           gpu_hours: total.gpuMs / 3_600_000,
+          gpu_used_hours: (total.gpuUsedMs ?? 0) / 3_600_000,
+          gpu_memory_peak_bytes: total.gpuPeakBytes ?? null,
           energy_kwh: total.energyJoules > 0 ? total.energyJoules / 3_600_000 : null,
         }));
       return { by, since: dates.at(-1) ?? '', rows };

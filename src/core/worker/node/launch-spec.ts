@@ -7,6 +7,7 @@ import { gpuRuntimeOf } from '../../../domain/runtimes/gpu-runtimes.ts';
 import { type IsolationLevel, isSandboxed } from '../../../domain/runtimes/isolation.ts';
 import type { NetworkMode } from '../../../domain/runtimes/network-mode.ts';
 import type { Assignment } from '../../../domain/tasks/assignment.ts';
+import { shareVariables } from '../../../domain/tasks/gpu-variables.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { progressFile, uploadsDirectory } from '../../../domain/tasks/mount-points.ts';
 import { interfaceVariables, peersOf, rankVariables } from '../../../domain/tasks/multi-node.ts';
@@ -272,6 +273,7 @@ function processSpecOf(
       ...(spec.caches?.includes('uv') && { UV_LINK_MODE: 'copy' }),
       ...setupVariables(spec),
       ...cpuVariables(limits.cpus),
+      ...shareVariables(spec, access.memoryBytes ?? 0),
       ...traceVariables(request.assignment),
       ...portNames,
       ...peerVariables(request),

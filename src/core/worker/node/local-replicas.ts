@@ -15,6 +15,7 @@ export interface LocalWork {
   readonly worker: Pick<Worker, 'replicas' | 'readLog' | 'capabilities' | 'gpuTests'> | null;
   readonly testStorage?: (() => Promise<StorageTest[]>) | undefined;
   readonly isConnected: boolean;
+  readonly hiddenOnPath?: readonly string[] | undefined;
 }
 
 export function selfTestOf(found: DriverCapabilities): SelfTest {
@@ -38,9 +39,13 @@ export function localReplicaOperations(
 ): Operations<typeof localReplicas, unknown> {
   return {
     async selfTest({ storage }) {
-      const { worker, testStorage } = local();
+      const { worker, testStorage, hiddenOnPath = [] } = local();
       if (!worker?.capabilities) return null;
-      const found = { ...selfTestOf(worker.capabilities), gpus: worker.gpuTests };
+      const found = {
+        ...selfTestOf(worker.capabilities),
+        gpus: worker.gpuTests,
+        ...(hiddenOnPath.length > 0 && { hidden_on_path: [...hiddenOnPath] }),
+      };
       return storage && testStorage ? { ...found, storage: await testStorage() } : found;
     },
     list() {

@@ -1,4 +1,5 @@
 /** Tests for the host paths and the /etc that a sandbox sees. */
+
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -7,10 +8,11 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type TestContext } from 'node:test';
+import { visibleInOpt } from '../../../domain/runtimes/opt-directories.ts';
 import { recordEtcMounts, recordedEtcMounts } from '../../mounts/etc-mounts.ts';
 import { PackagedEtc } from './packaged-etc.ts';
 import { createEtc, type EtcSettings, etcUpdater } from './sandbox-etc.ts';
-import { findPackageDirectories, findSystemView, visibleInOpt } from './system-view.ts';
+import { findPackageDirectories, findSystemView } from './system-view.ts';
 
 /** A stand-in for the host's /etc, filled by a script, and the sandbox's copy in `../copy`. */
 function hostWith(t: TestContext, setup: string, wallNow = Date.now) {

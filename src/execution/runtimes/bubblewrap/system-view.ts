@@ -1,7 +1,9 @@
 /** Selects the directories of the host that a sandbox can see. For /etc, see sandbox-etc.ts. */
+
 import { existsSync, readdirSync } from 'node:fs';
 import { lstat, readdir, readlink, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { visibleInOpt } from '../../../domain/runtimes/opt-directories.ts';
 
 /** The parts of the host system that a sandboxed attempt sees, all read-only. */
 export interface SystemView {
@@ -38,12 +40,6 @@ export const programDirectories = [
  * topology. Never add /home, /root, /var, /srv or /mnt.
  */
 const systemDirectories = [...programDirectories, '/run/opengl-driver', '/sys/devices/system'];
-/**
- * The toolchains in /opt that every sandbox sees. The rest of /opt often holds applications with their
- * passwords, so the machine's owner has to list it.
- */
-const toolchainInOpt =
-  /^(rocm|amdgpu|cuda|nvidia|intel|hpcx|(ana|mini)?conda|miniforge|mambaforge|jupyter|llama|rh|hostedtoolcache|java|jdk|yarn)([-_]?v?\d[\d.]*)?$/;
 /**
  * Where GPU libraries look for the driver, the devices and their topology. The symbolic links in
  * the other directories point into /sys/devices.
@@ -108,16 +104,6 @@ export function helperRootOptions(program: string): string[] {
     ...[...prefix, ...programDirectories, '/etc'].flatMap((path) => ['--ro-bind-try', path, path]),
     ...['--bind', '/proc', '/proc', '--dev-bind', '/dev/null', '/dev/null'],
   ];
-}
-
-/** Returns the paths of the entries of /opt that a sandbox sees. */
-export function visibleInOpt(
-  names: readonly string[],
-  listed: readonly string[],
-): readonly string[] {
-  const isVisible = (name: string) =>
-    toolchainInOpt.test(name) || listed.includes(name) || listed.includes(`/opt/${name}`);
-  return names.filter(isVisible).map((name) => `/opt/${name}`);
 }
 
 /** UCX, which MPI libraries use, finds the interfaces only through the symbolic links in /sys/class/net. */

@@ -18,6 +18,8 @@ export interface ConfinementRules {
   readonly write: readonly string[];
   /** Directories in which files can be created and opened by name, but not listed. */
   readonly unlisted: readonly string[];
+  /** Directories that can be listed, but whose files cannot be opened. */
+  readonly listed?: readonly string[];
   /** Directories that stay inaccessible although they are inside one of `read`. */
   readonly hidden: readonly string[];
   readonly isOffline: boolean;
@@ -126,6 +128,7 @@ function createRuleset(libc: Libc, version: number, rules: ConfinementRules): nu
   );
   allow(rules.write, handled);
   allow(rules.unlisted, contentAccess | access.makeRegular | access.removeFile);
+  allow(rules.listed ?? [], access.readDirectory);
   return ruleset;
 }
 

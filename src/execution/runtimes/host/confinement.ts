@@ -51,6 +51,7 @@ export function confinementRules(
       ...packages,
       join(directory, confinementFiles.script),
       ...(secretsDirectory === undefined ? [] : [join(secretsDirectory, secretFiles.variables)]),
+      ...(launch.gpuBinds ?? []).map(({ source }) => source),
       ...(launch.hasProgram ? Object.values(programFiles()) : []),
     ],
     write: [
@@ -62,6 +63,8 @@ export function confinementRules(
     ],
     // POSIX semaphores are files in /dev/shm, and CUDA names its threads in /proc.
     unlisted: ['/dev/shm', ...(gpus.length > 0 ? ['/proc'] : [])],
+    // libdrm finds GPUs by listing this directory.
+    listed: gpus.length > 0 ? ['/dev/dri'] : [],
     hidden: [...host.hiddenDirectories, currentUnixAccount().homedir, '/etc/muster'],
     isOffline: launch.confinement === 'offline',
   };

@@ -10,6 +10,7 @@ import type { NodeStatus } from '../../../core/scheduler/node-status.ts';
 import type { ScheduleHealth } from '../../../core/tasks/schedules/model.ts';
 import { caExpiryText, caRenewalAdvice } from '../../../domain/cluster/certificates.ts';
 import { diskFailureTexts } from '../../../domain/nodes/disk-failure.ts';
+import { gpuProblemOf } from '../../../domain/nodes/gpu-problem.ts';
 import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { AlertRuleName } from './rules.ts';
@@ -208,8 +209,7 @@ function gpuReadings({ id, name, state }: NodeStatus, gpu: Gpu): readonly Readin
   const about = { subject: `${id}/${gpu.uuid ?? gpu.id}`, node: name, nodeId: id };
   const label = `GPU ${gpu.id} on ${name} (${gpu.model})`;
   const temperature = gpuState === 'ok' ? gpu.temperature : undefined;
-  const problem = gpuState === 'lost' ? 'is lost' : 'has no driver';
-  const detail = gpu.problem === undefined ? '' : `: ${gpu.problem}`;
+  const problem = gpuProblemOf(gpu);
   return [
     {
       ...about,
@@ -220,8 +220,8 @@ function gpuReadings({ id, name, state }: NodeStatus, gpu: Gpu): readonly Readin
     {
       ...about,
       rule: 'gpu_lost',
-      value: isOnline ? Number(gpuState !== 'ok') : null,
-      text: printable(gpuState === 'ok' ? `${label} works` : `${label} ${problem}${detail}`),
+      value: isOnline ? Number(problem !== undefined) : null,
+      text: printable(`${label} ${problem ?? 'works'}`),
     },
   ];
 }

@@ -92,7 +92,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: minuteMs,
   },
   gpu_lost: {
-    about: 'a GPU is lost or has no driver',
+    about: 'a GPU is lost, has no driver, or cannot run tasks',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

@@ -3,6 +3,7 @@
 import { tooFewUids } from '../../../cluster/install/model/uid-map.ts';
 import { gpuFailures, gpuRuntimeText } from '../../../domain/runtimes/gpu-runtimes.ts';
 import type { Limitation } from '../../../domain/runtimes/limitation.ts';
+import { optRemedy } from '../../../domain/runtimes/opt-directories.ts';
 import type { SelfTest, StorageTest } from '../../../domain/runtimes/self-test.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
 import type { MachineFacts } from './facts.ts';
@@ -33,6 +34,14 @@ export function diagnoseFeatures(test: SelfTest | null, machine: MachineFacts): 
     projectFinding(test),
     imageFinding(test),
     ...(test.gpus ?? []).map(gpuFinding),
+    ...(hasSandbox || test.can_confine ? (test.hidden_on_path ?? []) : []).map((name) =>
+      issue(
+        'note',
+        'programs',
+        `/opt/${name} is on the node's PATH, but tasks cannot see it`,
+        optRemedy([name]),
+      ),
+    ),
     ...reasonsOn(test, 'cpu quota').map((reason) =>
       issue(
         'note',

@@ -465,6 +465,14 @@ const table = [
       'whether a node with root lets only the nodes of a multi-node job connect to its ranks; this needs nftables',
   },
   {
+    key: 'worker.nvidia_gpus',
+    kind: 'list',
+    variable: 'CUDA_VISIBLE_DEVICES',
+    default: 'all',
+    description:
+      'the NVIDIA GPUs that Muster may use, by their indices or UUIDs in nvidia-smi; an empty list keeps all of them back',
+  },
+  {
     key: 'worker.opt_directories',
     kind: 'list',
     default: '',

@@ -4,6 +4,7 @@
  */
 
 import type { DiskFailure } from '../../../../domain/nodes/disk-failure.ts';
+import { gpuBusyPercent } from '../../../../domain/nodes/inventory.ts';
 import { asleepCause } from '../../../../domain/nodes/liveness.ts';
 import { counted } from '../../../../lib/counted-names.ts';
 import type { Fields } from '../../../../lib/filter.ts';
@@ -45,11 +46,12 @@ export type ListedNode = Facts<'id' | 'name' | 'state' | 'cause', string> &
 
 /** The fields of a GPU in `/stream/nodes` that the lists use. */
 export type ListedGpu = Facts<'model' | 'state', string> &
-  Facts<'uuid' | 'bottleneck', string | null> &
+  Facts<'uuid' | 'bottleneck' | 'problem', string | null> &
   Facts<'memory_total_bytes' | 'memory_used_bytes', number | null> &
   Facts<'utilization' | 'temperature' | 'power_watts', number | null> & {
     readonly id: number;
     readonly vendor?: string;
+    readonly is_offered: boolean;
     readonly used_by: readonly { readonly name: string; readonly owner: string | null }[];
   };
 
@@ -70,7 +72,7 @@ const common = {
   cpu: ({ node }) => node.cpu_usage,
   trend: ({ node }) => meanOf(node.trend ?? []),
   seen: ({ node }) => node.last_seen_at,
-  problems: ({ node, gpu }) => problemCountOf(node) + Number(gpu !== null && gpu.state !== 'ok'),
+  problems: ({ node, gpu }) => problemCountOf(node) + Number(gpu !== null && gpu.problem !== null),
 } satisfies ColumnValues<NodeRow>;
 
 export const nodeListColumns = {
@@ -188,18 +190,13 @@ export function freeCapacityOf(
 }
 
 /**
- * A GPU counts as used at or above this utilisation, which is more than rendering a desktop needs.
- */
-const busyPercent = 50;
-
-/**
  * Returns whether a GPU is free or used. Null if there is no GPU, or if it is idle but unavailable.
  */
 export function gpuStatusOf({ node, gpu }: NodeRow): 'free' | 'used' | null {
   if (gpu === null) return null;
   // Also check the utilisation, because the driver lists no processes from inside a container.
-  if (gpu.used_by.length > 0 || (gpu.utilization ?? 0) >= busyPercent) return 'used';
-  return gpu.state === 'ok' && freeCapacityOf(node) !== null ? 'free' : null;
+  if (gpu.used_by.length > 0 || (gpu.utilization ?? 0) >= gpuBusyPercent) return 'used';
+  return gpu.is_offered && freeCapacityOf(node) !== null ? 'free' : null;
 }
 
 /** The number of running tasks, without replicas. */

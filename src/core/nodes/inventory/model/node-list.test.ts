@@ -22,6 +22,8 @@ const gpuOf = (id: number, model: string, mebibytes: number) => ({
   id,
   model,
   state: 'ok',
+  problem: null,
+  is_offered: true,
   memory_total_bytes: mebibytes * 2 ** 20,
   memory_used_bytes: mebibytes,
   used_by: [],

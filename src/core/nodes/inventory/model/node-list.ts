@@ -117,7 +117,7 @@ function addGpu(totals: typeof noTotals, node: ListedNode, gpu: ListedGpu): void
   totals.gpus += 1;
   totals.gpus_free += Number(status === 'free');
   totals.gpus_used += Number(status === 'used');
-  totals.problems += Number(gpu.state !== 'ok');
+  totals.problems += Number(gpu.problem !== null);
   if (gpu.memory_total_bytes === null || gpu.memory_used_bytes === null) return;
   totals.vram_bytes += gpu.memory_total_bytes;
   totals.vram_used_bytes += gpu.memory_used_bytes;

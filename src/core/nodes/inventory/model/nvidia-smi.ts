@@ -184,6 +184,15 @@ function some<Name extends keyof Gpu>(
   return (value === undefined ? {} : { [name]: value }) as Partial<Pick<Gpu, Name>>;
 }
 
+/** Whether a list in the format of CUDA_VISIBLE_DEVICES omits the GPU. A UUID may be abbreviated. */
+export function isKeptBack({ id, uuid = '' }: Gpu, offered: readonly string[]): boolean {
+  const names = (item: string) =>
+    item === 'all' || item === String(id) || (item.startsWith('GPU-') && uuid.startsWith(item));
+  // CUDA ignores the rest of the list after an invalid index.
+  const end = offered.indexOf('-1');
+  return !offered.slice(0, end < 0 ? undefined : end).some(names);
+}
+
 /** One line of the process query. */
 export interface GpuProcessLine {
   readonly gpuUuid: string;

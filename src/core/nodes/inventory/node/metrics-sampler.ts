@@ -12,6 +12,7 @@ import type { Clock } from '../../../../lib/ports/clock.ts';
 import type { Log } from '../../../../lib/ports/log.ts';
 import type { DroppedRecords } from '../../../../lib/telemetry.ts';
 import type { DataOf, OutgoingMessage } from '../../../../platform/link/model/messages.ts';
+import { gpuLoadOf } from '../model/gpu-load.ts';
 import { type GpuProbe, type Probe, rateIntervalMsMin } from '../ports.ts';
 
 interface MeasuringDeps {
@@ -38,6 +39,9 @@ interface MeasuringDeps {
 
 type Measurement = DataOf<'metrics'>;
 
+/** The interval while attempts use GPUs, and how long one call of `hurry` lasts. */
+const hurried = { intervalMs: 1000, forMs: 10_000 };
+
 interface CpuSample {
   readonly cpuMs: number;
   readonly atMs: number;
@@ -47,7 +51,7 @@ interface CpuSample {
 
 /**
  * Samples this node's metrics once per heartbeat, and more often while a controller requests live
- * updates. Nothing is persisted.
+ * updates or attempts use GPUs. Nothing is persisted.
  */
 export class MetricsSampler {
   readonly #deps: MeasuringDeps;
@@ -56,7 +60,9 @@ export class MetricsSampler {
   #reporting: Promise<void> | null = null;
   /** The latest sample of each attempt. */
   #cpuSamples = new Map<string, CpuSample>();
-  #watchedUntilMs = Number.NEGATIVE_INFINITY;
+  readonly #listeners: ((measurement: Measurement) => void)[] = [];
+  #watched = { intervalMs: 0, untilMs: Number.NEGATIVE_INFINITY };
+  #hurriedUntilMs = Number.NEGATIVE_INFINITY;
   #intervalMs = 0;
   #cancelTimer: (() => void) | null = null;
   #isStopped = false;
@@ -93,13 +99,24 @@ export class MetricsSampler {
 
   /** Handles a controller's request for more frequent metrics for a limited time. */
   onMetricsRequest({ interval_ms: intervalMs, for_ms: forMs }: DataOf<'metrics_request'>): void {
-    if (this.#isStopped) return;
-    this.#watchedUntilMs = this.#deps.clock.now() + forMs;
-    if (this.#cancelTimer && intervalMs === this.#intervalMs) return;
-    this.#intervalMs = intervalMs;
-    this.#deps.gpus.setSampleInterval(intervalMs);
-    this.#cancelTimer?.();
-    this.#tickLater();
+    this.#watched = { intervalMs, untilMs: this.#deps.clock.now() + forMs };
+    this.#schedule();
+  }
+
+  /** Samples and sends metrics every second, for a limited time. */
+  hurry(): void {
+    this.#hurriedUntilMs = this.#deps.clock.now() + hurried.forMs;
+    this.#schedule();
+  }
+
+  onSample(listener: (measurement: Measurement) => void): void {
+    this.#listeners.push(listener);
+  }
+
+  /** Waits for one interval of `hurry`, and takes a sample. Never rejects. */
+  async nextSample(): Promise<void> {
+    await new Promise<void>((resolve) => this.#deps.clock.after(hurried.intervalMs, resolve));
+    await this.measure();
   }
 
   /** Idempotent. */
@@ -109,27 +126,38 @@ export class MetricsSampler {
     this.#cancelTimer = null;
   }
 
-  #tickLater(): void {
-    this.#cancelTimer = this.#deps.clock.after(this.#intervalMs, () => void this.#tick());
+  /** Keeps a timer with the shortest requested interval, or none if the heartbeats suffice. */
+  #schedule(): void {
+    const { clock, gpus, heartbeatMs } = this.#deps;
+    const intervalMs = Math.min(
+      clock.now() > this.#watched.untilMs ? Infinity : this.#watched.intervalMs,
+      clock.now() > this.#hurriedUntilMs ? Infinity : hurried.intervalMs,
+    );
+    if (this.#isStopped || (this.#cancelTimer && intervalMs === this.#intervalMs)) return;
+    this.#cancelTimer?.();
+    const isRequested = Number.isFinite(intervalMs);
+    if (intervalMs !== this.#intervalMs)
+      gpus.setSampleInterval(isRequested ? intervalMs : heartbeatMs);
+    this.#intervalMs = intervalMs;
+    this.#cancelTimer = isRequested ? clock.after(intervalMs, () => void this.#tick()) : null;
   }
 
   /** Never rejects. */
   async #tick(): Promise<void> {
-    const { clock, gpus, heartbeatMs } = this.#deps;
     this.#cancelTimer = null;
-    if (clock.now() > this.#watchedUntilMs) return gpus.setSampleInterval(heartbeatMs);
-    this.#tickLater();
-    await this.reportNow();
+    this.#schedule();
+    if (Number.isFinite(this.#intervalMs)) await this.reportNow();
   }
 
   async #sample(): Promise<void> {
     const { probe, gpus, running } = this.#deps;
-    const [metrics, measuredGpus, attempts] = await Promise.all([
+    const [metrics, measuredGpus, loads] = await Promise.all([
       probe.metrics(),
       gpus.gpus(),
       this.#loads(running()),
     ]);
     const owned = await Promise.all(measuredGpus.map((gpu) => this.#withOwners(gpu)));
+    const attempts = loads.map((load) => ({ ...load, ...gpuLoadOf(owned, load.task_id) }));
     const drift = this.#deps.clockDrift();
     const dropped = this.#deps.droppedRecords();
     // If task directories cannot be created, report a full disk, so that no tasks are placed here.
@@ -146,6 +174,7 @@ export class MetricsSampler {
       ...(owned.length === 0 ? {} : { gpus: owned }),
       ...(attempts.length === 0 ? {} : { attempts }),
     };
+    for (const listener of this.#listeners) listener(this.#latest);
   }
 
   async #loads(keys: readonly AttemptKey[]): Promise<AttemptLoad[]> {

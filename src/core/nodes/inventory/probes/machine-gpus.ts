@@ -10,6 +10,7 @@ import { MusterError } from '../../../../lib/errors.ts';
 import type { KernelFiles } from '../../../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import { amountOf, nameOf } from '../../../../lib/text-fields.ts';
+import { isKeptBack } from '../model/nvidia-smi.ts';
 import type { PcieSummary } from '../model/pcie-link.ts';
 import { parseKfdAddress } from '../model/procfs.ts';
 import { parseTegraGpu, tegraDevice } from '../model/sensors.ts';
@@ -34,6 +35,8 @@ interface MachineGpusDeps {
   readonly intervalMs: number;
   /** `nvidia-smi`, or its path. */
   readonly nvidiaSmi?: string;
+  /** The setting `worker.nvidia_gpus`. Default: all. */
+  readonly offered?: readonly string[];
 }
 
 /**
@@ -47,6 +50,8 @@ export class MachineGpus implements GpuProbe {
   readonly #smi: NvidiaSmi;
   readonly #links = new Map<string, PcieSummary>();
   readonly #devices = new Map<string, DeviceFiles>();
+  /** The samples whose process has been found in /proc. A node in a container may never find it. */
+  readonly #visibleProcesses = new WeakSet<object>();
   /** The most recent result of `gpus`. */
   #latest: readonly Gpu[] = [];
   #pciDevices: readonly PciGpu[] = [];
@@ -114,7 +119,9 @@ export class MachineGpus implements GpuProbe {
     if (uuids.length > 0 && this.#smi.isPaused) this.#startQueries();
     // In WSL, one device file gives access to all GPUs.
     const seesAll = !isSandboxed || existsSync('/dev/dxg');
-    return gpuAccess(this.#latest, uuids, (bus) => this.#devices.get(bus), seesAll);
+    const access = gpuAccess(this.#latest, uuids, (bus) => this.#devices.get(bus), seesAll);
+    const sizes = uuids.flatMap((uuid) => usableGpu(this.#latest, uuid).memory_total_bytes ?? []);
+    return sizes.length === 0 ? access : { ...access, memoryBytes: Math.max(...sizes) };
   }
 
   get #nvidiaBuses(): readonly string[] {
@@ -201,18 +208,26 @@ export class MachineGpus implements GpuProbe {
   }
 
   async #complete(gpu: Gpu): Promise<Gpu> {
+    const { files, offered = ['all'] } = this.#deps;
     const onGpu = this.#smi.processes().filter(({ gpuUuid }) => gpuUuid === gpu.uuid);
     const largest = onGpu
       .map(({ process }) => process)
       .toSorted((a, b) => (b.memory_bytes ?? 0) - (a.memory_bytes ?? 0))
       .slice(0, clusterLimits.processesPerGpuMax);
     const processes = await Promise.all(
-      largest.map(async (process): Promise<GpuProcess> => {
-        const name = nameOf(await this.#deps.files.read(`proc/${process.pid}/comm`)) ?? '?';
-        return { ...process, name: name.slice(0, 64) };
+      largest.map(async (process): Promise<readonly GpuProcess[]> => {
+        const name = nameOf(await files.read(`proc/${process.pid}/comm`));
+        if (name !== undefined) this.#visibleProcesses.add(process);
+        // The sample of a process remains after its exit, and would count as another program's.
+        else if (this.#visibleProcesses.has(process)) return [];
+        return [{ ...process, name: (name ?? '?').slice(0, 64) }];
       }),
     );
-    return { ...this.#withLink(gpu), processes };
+    return {
+      ...this.#withLink(gpu),
+      processes: processes.flat(),
+      ...(isKeptBack(gpu, offered) && { is_kept_back: true }),
+    };
   }
 
   /** Rescans the PCI bus. Never rejects, because `KernelFiles` reads never reject. */

@@ -255,7 +255,9 @@ export class NvidiaSmi {
     const key = `${gpuUuid} ${pid}`;
     if (!this.#processes.has(key) && this.#processes.size >= processesMax) return;
     const memory = memoryBytes === undefined ? {} : { memory_bytes: memoryBytes };
-    const value = { gpuUuid, process: { pid, ...memory } };
+    // A process keeps its object, by which callers recognise it.
+    const process = Object.assign(this.#processes.get(key)?.value.process ?? { pid }, memory);
+    const value = { gpuUuid, process };
     this.#processes.set(key, { value, atMs: this.#clock.now() });
   }
 

@@ -12,13 +12,13 @@ import type { RuntimeImages, TestGpu } from '../../../../execution/ports.ts';
 import { backoffMs } from '../../../../lib/backoff.ts';
 import { errorText, MusterError, toMusterError } from '../../../../lib/errors.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
-import { lentGpu } from '../../../scheduler/placement/node-gpus.ts';
+import { lentGpu } from '../../../scheduler/placement/lent-gpu.ts';
 import type { GpuProbe, GpuTestListener, GpuTests } from '../ports.ts';
 
 const retestBackoff = { firstMs: 5000, maxMs: 600_000 };
 
 const levelsOf: Readonly<Record<GpuRuntime, readonly IsolationLevel[]>> = {
-  host: ['none', 'limits'],
+  host: ['limits', 'none'],
   sandbox: ['sandbox'],
   image: ['sandbox'],
   engine: ['container'],
@@ -50,8 +50,10 @@ export function withSelfTests(
         (runtime === 'image' || runtime === 'engine') &&
         (await runtimeImages.pullImage({ ...(await gpuTestImage()), isolationLevel }, () => {}));
       const cudaDevice = env['CUDA_VISIBLE_DEVICES'] ?? '';
+      const isConfined = isolationLevel === 'limits' && listener?.confinesTasks();
       return await testGpu({
         isolationLevel,
+        ...(isConfined && { confinement: 'offline' }),
         devices,
         cudaDevice,
         ...(image && { image }),

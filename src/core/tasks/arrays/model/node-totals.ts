@@ -1,5 +1,6 @@
 /** How the elements of a job array were distributed over the nodes. */
 import { type Shortage, shortages } from '../../../../domain/tasks/outcome.ts';
+import { shortageNames } from '../../../../domain/tasks/shortage.ts';
 import { formatSize } from '../../../../lib/size.ts';
 import {
   hasBrokenMidway,
@@ -28,7 +29,6 @@ export interface NodeTotals {
 
 /** The number of nodes that a text lists by name. */
 const listedNodesMax = 6;
-const resourceNames = { memory: 'memory', disk: 'disk space' } satisfies Record<Shortage, string>;
 
 /** Returns the totals, largest first. */
 export function nodeTotalsOf(
@@ -101,14 +101,16 @@ export function describeShortages(totals: readonly NodeTotals[]): readonly strin
     const effect = count > 0 ? `ran ${count} at a time` : `was ${done > 0 ? 'later ' : ''}left out`;
     const cause =
       bytes === undefined
-        ? `it ran out of ${resourceNames[resource]}`
-        : `an item needs up to ${formatSize(bytes)} of memory`;
+        ? `it ran out of ${shortageNames[resource]}`
+        : `an item needs up to ${formatSize(bytes)} of ${shortageNames[resource]}`;
     return `${node} ${effect}, because ${cause}`;
   });
   const reruns = totals.reduce((sum, entry) => sum + (entry.reruns ?? 0), 0);
   const repeated = `${reruns === 1 ? '1 attempt was' : `${reruns} attempts were`} repeated`;
   const causes = new Set(totals.flatMap((entry) => entry.rerun_causes ?? []));
-  const lacked = shortages.filter((resource) => causes.has(resource) || causes.size === 0);
-  const why = ` for lack of ${lacked.map((resource) => resourceNames[resource]).join(' or ')}`;
+  const lacked = shortages.filter((it) =>
+    causes.size === 0 ? it !== 'gpu_memory' : causes.has(it),
+  );
+  const why = ` for lack of ${lacked.map((resource) => shortageNames[resource]).join(' or ')}`;
   return [...limits.slice(0, listedNodesMax), ...(reruns > 0 ? [repeated + why] : [])];
 }
