@@ -137,6 +137,8 @@ function startBuilds(stages, runtime, directory, env, isMachineCode) {
   const site = stages.some(({ readsSite }) => readsSite)
     ? buildSite(runtime, options)
     : Promise.resolve();
+  const given = process.env['MUSTER_TEST_PROGRAM'];
+  if (given) return { site, program: Promise.resolve(given) };
   if (!stages.some((stage) => needsExecutable(stage, filesOf(stage, root), root))) return { site };
   // The executable embeds the site.
   const program = site.then(() =>
