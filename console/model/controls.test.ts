@@ -40,11 +40,7 @@ const withoutControl: Readonly<Record<string, readonly string[]>> = {
     'POST /ca',
     'POST /recovery-key/rotate',
   ],
-  'no page shows what it changes': [
-    'DELETE /services/:id/files',
-    'POST /files/prune',
-    'POST /packages/upgrade',
-  ],
+  'no page shows what it changes': ['POST /files/prune', 'POST /packages/upgrade'],
 };
 
 const root = join(import.meta.dirname, '..');

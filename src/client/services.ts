@@ -3,6 +3,7 @@
 import type { ProjectView } from '../apps/compose/api.ts';
 import type { ServiceView } from '../apps/services/api.ts';
 import { isTerminal } from '../domain/tasks/states.ts';
+import type { LossAcceptance } from '../platform/removals/model.ts';
 import type { MusterClient } from './muster-client.ts';
 
 type Client = Pick<MusterClient, 'request'>;
@@ -45,9 +46,13 @@ export function untilStopped(client: Client, id: string): Promise<ServiceView> {
 }
 
 /** Removes a service, and waits for its replicas to exit, which releases their volumes and ports. */
-export async function deleteService(client: Client, id: string): Promise<ServiceView> {
+export async function deleteService(
+  client: Client,
+  id: string,
+  acceptance: LossAcceptance = {},
+): Promise<ServiceView> {
   const { tasks = [] } = await client.request('GET /services/:id', { id });
-  const removed = await client.request('DELETE /services/:id', { id });
+  const removed = await client.request('DELETE /services/:id', { id, ...acceptance });
   const active = tasks.filter(({ state }) => !isTerminal(state));
   const read = () =>
     Promise.all(active.map((replica) => client.request('GET /tasks/:id', { id: replica.id })));

@@ -70,6 +70,8 @@ const acceptedFromUntrusted: ReadonlySet<MessageType> = new Set([
   ...(['region_access_request', 'auth_request', 'sleep_request', 'gateway_status'] as const),
   // It affects only the removal of that node.
   'persistent_regions',
+  // The controller accepts it only for a service that may run on that node.
+  'replica_volume',
   // The response covers only the attempts of that node.
   'only_copies_request',
   // The controller ignores the versions that an untrusted node offers.
@@ -102,7 +104,7 @@ const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'volume_deleted',
     'cache_deleted',
     'kept_containers',
-    'replica_files_request',
+    'known_services',
   ] as const),
   ...([
     'log_request',

@@ -39,8 +39,6 @@ export function driversModule(
   return {
     stop: async () => await pruning?.stop(),
     linkHandlers: {
-      replica_files_request: ({ service_id: service, remove }) =>
-        housekeeping.replicaFiles(service, remove),
       kept_containers({ ids, services }) {
         kept = ids;
         keptServices = services;

@@ -19,7 +19,7 @@ import type { ExecSettings } from '../domain/tasks/exec-settings.ts';
 import type { Peers } from '../domain/tasks/multi-node.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import type { OutputLoss } from '../domain/tasks/output-loss.ts';
-import type { ReplicaFiles } from '../domain/tasks/replica-files.ts';
+import type { KnownService, ReplicaVolume } from '../domain/tasks/replica-files.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model.ts';
@@ -325,12 +325,12 @@ export interface ClusterAccess {
 
 /** The directory that receives what a replica writes to the working directory of its image. */
 export interface ImageWorkdir {
-  /** Relative to the attempt's directory. It must exist. */
+  /** The directory of the container's layer. Default: that of the attempt. */
+  readonly base?: string | undefined;
+  /** Relative to `base`. It must exist. */
   readonly path: string;
   /** The paths in it that are not kept. */
   readonly ignored: readonly string[];
-  /** Whether it is in the upper layer of an overlay, which can use the deletions of an earlier replica. */
-  readonly isOverlay: boolean;
   /** Returns the new owner of a restored entry. Without root, it is absent. */
   readonly ownerOf?: ((earlier: Owner) => Owner) | undefined;
 }
@@ -426,17 +426,18 @@ export interface Launch {
   readonly keepsImageVolumes?: boolean;
   /**
    * Under runc or an engine, continue with the files that the last container with this id and image wrote
-   * outside its mounts. Such a container has no mount at /work.
+   * outside its mounts. Unless it has `replica`, such a container has no mount at /work.
    */
   readonly containerId?: string;
   /**
-   * Continue with the files that the last replica of this service and version wrote to its working directory.
-   * The `ignored` paths are not kept.
+   * Continue with the files in `volume`, or else with those that the last replica of this service and version
+   * wrote to its working directory. The `ignored` paths are not kept.
    */
   readonly replica?: {
     readonly service: string;
     readonly version: string;
     readonly ignored: readonly string[];
+    readonly volume?: string;
   };
   /**
    * Set for a replica. A runtime calls it before the start if the command starts in a directory of its image.
@@ -700,14 +701,14 @@ export interface Housekeeping {
   /** The level of the runtime that has the files of this `Launch.containerId`, or null if none has. */
   containerLevel(id: string): Promise<IsolationLevel | null>;
   /**
-   * Deletes the files of every other `Launch.containerId` and, if `services` is given, those of every other
-   * service's `Launch.replica`. Resolves with false if some are still in use.
+   * Deletes the files of every other `Launch.containerId` and, if `services` is given, those that the
+   * replicas of other services have left outside a volume. Resolves with false if some are still in use.
    */
   pruneContainers(kept: readonly string[], services?: readonly string[]): Promise<boolean>;
-  /**
-   * Describes the files that a service's replicas have written. `remove` then deletes those of ended ones.
-   */
-  replicaFiles(service: string, remove: boolean): Promise<ReplicaFiles>;
+  /** Replaces the list of the services for whose replicas the node creates volumes. */
+  setServices(services: readonly KnownService[]): Promise<void>;
+  /** Lists those volumes. If `after` is the current `revision`, it first waits a while for a change. */
+  replicaVolumes(after: number): Promise<{ revision: number; volumes: ReplicaVolume[] }>;
   /** Like `removeVolume`, for a cache id from `Launch.caches`. */
   removeCache(cache: string): Promise<void>;
 }

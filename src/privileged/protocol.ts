@@ -32,7 +32,7 @@ import { ExecSettings } from '../domain/tasks/exec-settings.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import { logNames } from '../domain/tasks/log-times.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
-import type { ReplicaFiles } from '../domain/tasks/replica-files.ts';
+import { KnownService, type ReplicaVolume } from '../domain/tasks/replica-files.ts';
 import { Digest } from '../execution/images/model/documents.ts';
 import { exportIdPattern } from '../execution/mounts/model.ts';
 import type {
@@ -139,7 +139,12 @@ const launch = fields({
     existingVolumes: Type.Array(Name),
     keepsImageVolumes: Flag,
     containerId: Name,
-    replica: fields({ service: Name, version: Name, ignored: Texts }),
+    replica: fields({
+      service: Name,
+      version: Name,
+      ignored: Texts,
+      ...optional({ volume: Name }),
+    }),
     hasRelativeCheckpoint: Flag,
     mounts: Type.Record(AbsolutePath, AbsolutePath),
     mountOptions: Type.Record(
@@ -314,7 +319,13 @@ export const privilegedOperations = {
   'driver.pruneContainers': operation(
     fields({ kept: Type.Array(Name), ...optional({ services: Type.Array(Name) }) }),
   ).returns<boolean>(),
-  'driver.replicaFiles': operation(fields({ service: Name, remove: Flag })).returns<ReplicaFiles>(),
+  /** With `services`, it first calls `setServices`. */
+  'driver.replicaVolumes': operation(
+    fields({ after: Type.Integer(), ...optional({ services: Type.Array(KnownService) }) }),
+  ).returns<{
+    revision: number;
+    volumes: ReplicaVolume[];
+  }>(),
   'driver.removeCache': operation(fields({ name: Name })).returns<void>(),
   /** `pull` identifies this call in the `image.*` callbacks. */
   'driver.pullImage': operation(

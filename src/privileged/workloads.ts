@@ -13,7 +13,7 @@ import { FileSystems } from '../core/task-files/file-systems.ts';
 import { workDirectoriesStep } from '../core/task-files/launch-step.ts';
 import type { AttemptDirectories } from '../core/task-files/ports/attempt-directories.ts';
 import type { DiskUsage } from '../core/task-files/ports/disk-usage.ts';
-import { replicaFilesStep } from '../core/task-files/replica-files.ts';
+import { ReplicaFiles, replicaFilesStep } from '../core/task-files/replica-files.ts';
 import { highestLevel } from '../core/worker/model/isolation-settings.ts';
 import { isAtLeast } from '../domain/runtimes/isolation.ts';
 import { hostNetworkRuleOf } from '../domain/runtimes/network-mode.ts';
@@ -128,7 +128,13 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     records: new ProjectRecords(home),
   });
   const ptys = new HelperPtys({ clock, newMark: randomUUID });
-  const directories = new FileAttemptDirectories({ root: attemptsDirectory, clock, items });
+  const replicas = new ReplicaFiles({ ...common, root: attemptsDirectory, engine: container });
+  const directories = new FileAttemptDirectories({
+    root: attemptsDirectory,
+    clock,
+    items,
+    keepFiles: (directory) => replicas.keep(directory),
+  });
   const sharedDirectories = new HostDirectories([home, attemptsDirectory], { isLent });
   const driver = withLaunchSteps(routed, [
     flushStep(common.volumes),
@@ -136,7 +142,7 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
     ...(checks ? [checks.stepFor(sharedDirectories)] : []),
     // The outputs must be lent only after the steps below have finished with an exit.
     workDirectoriesStep(directories),
-    replicaFilesStep(directories.replicas),
+    replicaFilesStep(replicas, common.volumes),
     remoteMountsStep(routed, runDirectory(home), clock),
     projectNetworks,
     gpus,
@@ -151,17 +157,13 @@ export function createWorkloads(settings: WorkloadSettings, checks?: RootChecks)
       removeVolume: (name) => volumes.remove(name),
       removeCache: (cache) => volumes.removeCache(cache),
       containerLevel: async (id) => volumes.layers.levelOf(id),
-      async replicaFiles(service, remove) {
-        const found = await directories.replicas.describe(
-          service,
-          container?.hasUnsavedFiles.bind(container),
-        );
-        if (remove) await directories.replicas.remove(service);
-        return found;
-      },
+      setServices: (services) => replicas.setServices(services),
+      replicaVolumes: (after) => replicas.volumes(after),
       async pruneContainers(kept, services) {
-        const isDone = services === undefined || (await directories.replicas.prune(services));
-        return (await volumes.layers.prune(kept, container?.freeLayer.bind(container))) && isDone;
+        const isDone = services === undefined || (await replicas.prune(services));
+        const unkept = replicas.layersInUse().filter((id) => !kept.includes(id));
+        const free = container?.freeLayer.bind(container);
+        return (await volumes.layers.prune([...kept, ...unkept], free)) && isDone && !unkept[0];
       },
     },
     testGpu: gpus.testGpu,

@@ -3,6 +3,7 @@
 import { useSignal } from '@preact/signals';
 import { describeAccess } from '../../../src/apps/gateway/model/access-text.ts';
 import { publishedPortTexts } from '../../../src/apps/services/model/publish-option.ts';
+import { storageText } from '../../../src/apps/services/model/storage-text.ts';
 import type { ServiceView, TaskSpec } from '../../../src/client/client.ts';
 import { mountText, volumeText } from '../../../src/domain/tasks/mount-options.ts';
 import { hostMountsOf, volumesOf } from '../../../src/domain/tasks/storage-spec.ts';
@@ -13,10 +14,11 @@ import { useEndpoint, useLive } from '../../api/live.ts';
 import { useJobPage } from '../../api/live-tables.ts';
 import { query, search } from '../../api/location.ts';
 import { useAction } from '../../api/use-action.ts';
-import { Dialog, DialogButton, RemoveButton } from '../../components/dialog.tsx';
+import { Dialog, DialogButton } from '../../components/dialog.tsx';
 import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
 import { Panel, PropertyList } from '../../components/panel.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
+import { RemovalButton } from '../../components/removal.tsx';
 import { State, shownState } from '../../components/state.tsx';
 import {
   duration,
@@ -251,7 +253,8 @@ function EarlierLog({ name, isStopped }: { readonly name: string; readonly isSto
 }
 
 /** The variables, mounts and ports that a service has. */
-function specFacts({ spec: view }: ServiceView) {
+function specFacts(service: ServiceView) {
+  const { spec: view, left_volumes: left = [] } = service;
   if (view === undefined) return [];
   // The view's spec is a read-only TaskSpec.
   const spec = view as TaskSpec;
@@ -259,6 +262,8 @@ function specFacts({ spec: view }: ServiceView) {
     Variables: Object.keys(spec.env ?? {}),
     Secrets: Object.keys(spec.secrets ?? {}),
     Mounts: [...volumesOf(spec).map(volumeText), ...hostMountsOf(spec).map(mountText)],
+    Storage: [storageText(service) ?? []].flat(),
+    'Earlier files': left,
     'Published ports': publishedPortTexts(spec.ports),
   };
   return Object.entries(lists)
@@ -406,9 +411,15 @@ function ServiceActions({
         )}
         <GrantsButton kind="service" name={name} mayGrant={mayManage(service)} />
         {mayManage(service) && (
-          <RemoveButton
+          <RemovalButton
+            label="Remove…"
+            title={`Remove ${name}?`}
+            action="Remove"
             name={name}
-            remove={() => request('DELETE /services/:id', { id: name }).then(closePanel)}
+            preview={(signal) => request('GET /services/:id/removal', { id: name }, { signal })}
+            remove={(acceptance) =>
+              request('DELETE /services/:id', { id: name, ...acceptance }).then(closePanel)
+            }
           >
             <p>This stops all replicas and deletes the service. This cannot be undone.</p>
             {service.project !== null && (
@@ -418,7 +429,7 @@ function ServiceActions({
                 <a href={`/projects/${service.project}?tab=edit`}>edit the Compose file</a>.
               </p>
             )}
-          </RemoveButton>
+          </RemovalButton>
         )}
       </div>
       <ErrorMessage error={error} />

@@ -51,6 +51,8 @@ interface ServicesDeps {
     | 'acme'
     | 'isVolumeEmpty'
     | 'holdOn'
+    | 'isOnlyUser'
+    | 'clearDiscarded'
     | 'updates'
   >;
 }
@@ -126,7 +128,9 @@ export function servicesModule(
   function keptFor(nodeId: string): OutgoingMessage[] {
     const kept = services.keptOn(nodeId);
     if (kept === undefined) return [];
+    const known = services.knownOn(nodeDirectory.live(nodeId) ?? { isUntrusted: true }) ?? [];
     const messages: OutgoingMessage[] = [
+      { message_type: 'known_services', data: { services: known } },
       { message_type: 'kept_containers', data: { ids: kept.containers, services: kept.services } },
       { message_type: 'kept_images', data: { images: kept.images } },
     ];

@@ -35,6 +35,7 @@ import { Moves } from './controller/moves.ts';
 import { NodeJobs } from './controller/node-jobs.ts';
 import { DataOperations } from './controller/operations.ts';
 import { inUse, Removals } from './controller/removals.ts';
+import { type ReplicaVolumeDeps, recordReplicaVolume } from './controller/replica-volumes.ts';
 import { type ReplicationDeps, VolumeReplications } from './controller/replications.ts';
 import { VolumeSizes } from './controller/sizes.ts';
 import { StaleCopies } from './controller/stale-copies.ts';
@@ -61,6 +62,7 @@ export function volumesModule(
 
 interface TransfersModuleDeps
   extends TaskCreators,
+    Pick<ReplicaVolumeDeps, 'announce'>,
     Pick<
       ReplicationDeps,
       'events' | 'accountOf' | 'controllerStates' | 'daemonStartedAt' | 'images'
@@ -132,6 +134,10 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
       stopped.abort(new MusterError('UNAVAILABLE', 'the controller is stopping'));
     },
     linkHandlers: {
+      async replica_volume(report, nodeId) {
+        await recordReplicaVolume(deps, report, nodeId);
+        return {};
+      },
       node_departure: async ({ hands_over: handsOver }, nodeId) => ({
         is_done: await replications.onDeparture(nodeId, handsOver),
       }),

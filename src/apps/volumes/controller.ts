@@ -43,6 +43,8 @@ export interface VolumeRecord extends Owned {
    * when a task mounts the volume.
    */
   readonly rotatedBy?: { readonly id: string; readonly source: string } | undefined;
+  /** Set if a node has created the volume for the files of a service's replicas. */
+  readonly writtenBy?: { readonly serviceId: string; readonly hasData: boolean };
   /** When an import or a restore last wrote all files, in wall-clock ms. */
   readonly replacedAt?: number;
   /** The host path of another node whose files the volume holds. */
@@ -403,6 +405,11 @@ export class Volumes {
   /** Records the volume on `volume.nodeId`, and sets aside its files on another node. */
   async place(volume: VolumeRecord): Promise<void> {
     await this.commit(this.stepsToPlace({ ...volume, isUnused: false }, false));
+  }
+
+  /** Returns the step that records a volume which its node has created, or changes its `writtenBy`. */
+  stepToRecord(volume: VolumeRecord): Step {
+    return this.find(volume.name) ? this.#volumes.put(volume.name, volume) : this.#locate(volume);
   }
 
   #locate(volume: VolumeRecord): Step {

@@ -1,7 +1,6 @@
 /** Handlers of `muster df` and `muster prune`. */
 
 import { errorText, MusterError } from '../../lib/errors.ts';
-import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import { Slots } from '../../lib/slots.ts';
 import type { NodeDiskView } from '../../observability/disks/api.ts';
@@ -22,7 +21,7 @@ function summaryOf({ node, items, ...disk }: Usage) {
     items.length === 0 ? null : bytesOf(items.filter(({ kind }) => kinds.includes(kind)));
   return {
     node,
-    volumes_bytes: sum('volume', 'replication', 'container files', 'service files'),
+    volumes_bytes: sum('volume', 'replication', 'container files'),
     backups_bytes: sum('repository', 'backups'),
     images_bytes: sum('image', 'image downloads'),
     caches_bytes: sum('cache', 'cached inputs', 'environments'),
@@ -72,7 +71,6 @@ export async function showDisks(
   else await cli.showList(summaryView, results.map(summaryOf), '');
   await showFileSystems(cli, results);
   await noteUnusedVolumes(cli, results);
-  await noteServiceFiles(cli, results);
   return status;
 }
 
@@ -161,17 +159,6 @@ async function onEachNode<Result>(
     return [];
   });
   return { results: (await Promise.all(results)).flat(), status };
-}
-
-async function noteServiceFiles(cli: Cli, usages: readonly Usage[]): Promise<void> {
-  const found = usages.flatMap(({ node, items }) =>
-    items
-      .filter(({ kind }) => kind === 'service files')
-      .map(({ name, bytes }) => `${name} (${formatSize(bytes)} on ${node})`),
-  );
-  if (found.length === 0 || cli.format !== 'table') return;
-  await cli.note(`Files of earlier replicas: ${printable(found.join(', '))}`);
-  await cli.note('To copy them to a volume or delete them, see: muster services show NAME');
 }
 
 async function noteUnusedVolumes(cli: Cli, usages: readonly Usage[]): Promise<void> {

@@ -26,6 +26,10 @@ export const perReplicaVolumes = [
   '--per-replica-volumes',
   'allow several replicas, each with separate volumes',
 ] as const;
+const stateless = [
+  '--stateless',
+  'the files that a replica writes never hold the service on its node',
+] as const;
 const allowFlag = [
   '--allow <item>',
   'approve access that the plan names, or one of adopt, ignore-edits and storage-change',
@@ -65,6 +69,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster services scale web 3', 'replicas are spread across nodes'],
   ])
     .option(...perReplicaVolumes)
+    .option(...stateless)
     .remoteAction(run(async () => (await actions()).scaleService));
 
   const update = leaf(
@@ -93,8 +98,17 @@ export function define(program: MusterCommand, run: Run): void {
     '--input',
   );
 
+  leaf(services, 'restart <service>', 'restart a service, one replica at a time', [
+    ['muster services restart web', 'restart a service, one replica at a time'],
+    ['muster services restart web --without-data', 'after the loss of the node with its data'],
+  ])
+    .option(
+      '--without-data',
+      'start without the data that it has written, which stays in its volume',
+    )
+    .remoteAction(run(async () => (await actions()).serviceActionHandler('restart')));
+
   const changes = [
-    ['restart', 'restart a service, one replica at a time'],
     ['stop', 'stop a service’s replicas but keep its definition'],
     ['start', 'start a stopped service'],
   ] as const;
@@ -108,17 +122,12 @@ export function define(program: MusterCommand, run: Run): void {
 
   defineGrants(services, 'service', run);
 
-  leaf(services, 'prune <service>', 'delete the files that a service’s earlier replicas wrote', [
-    ['muster services prune web', 'list the files, and prompt for confirmation'],
-  ])
-    .option('-y, --yes', 'skip the confirmation prompt')
-    .remoteAction(run(async () => (await import('./replica-files.ts')).pruneService));
-
   leaf(services, 'remove <service...>', 'permanently remove a service', [
     ['muster services remove web', 'prompt for confirmation'],
     ['muster services remove web --yes', 'skip the prompt'],
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
+    .option('--accept-loss', 'also delete the data that the service has written')
     .remoteAction(run(async () => forEachName((await actions()).removeService)));
 }
 
@@ -184,6 +193,8 @@ function defineService(command: MusterCommand): void {
     ])
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .option(...perReplicaVolumes)
+    .option(...stateless)
+    .option('--no-stateless', 'keep the data that the only replica writes again')
     .repeated(...allowFlag)
     .repeated('--publish <ports>', 'publish on gateways: [ADDRESS:]PORT[:TARGET][/udp]')
     .option('--pull', 'update the images to the current digests of their tags')

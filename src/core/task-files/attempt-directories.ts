@@ -55,7 +55,6 @@ import type {
   UnfinishedAttempt,
   WrittenFiles,
 } from './ports/attempt-directories.ts';
-import { manifestName, ReplicaFiles } from './replica-files.ts';
 import { RetainedLogs, RetainedWork } from './retained-outputs.ts';
 import { findWrittenFiles } from './written-files.ts';
 
@@ -86,6 +85,8 @@ export interface FileAttemptDirectoriesDeps {
   readonly storage?: AttemptStorage;
   /** Shared with the exec driver. If absent, every attempt gets its directory at once. */
   readonly items?: ItemLedger;
+  /** Called before the working directory of an attempt is deleted. See `ReplicaFiles.keep`. */
+  readonly keepFiles?: (directory: string) => Promise<void>;
   readonly endedMax?: number;
   readonly endedBytesMax?: number;
 }
@@ -105,7 +106,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   readonly #ended: RetainedLogs;
   readonly #retainedWork: RetainedWork;
   readonly accounts: AccountDirectories;
-  readonly replicas: ReplicaFiles;
+  readonly #keepFiles: FileAttemptDirectoriesDeps['keepFiles'];
   /** The accounts of the attempts whose outputs are read after the exit, by directory. */
   readonly #withOutputs = new Map<string, string>();
   /** When each attempt of this process was launched, by directory. */
@@ -127,13 +128,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     this.#clock = deps.clock;
     const discard = (path: string) => this.#discard(path);
     this.accounts = new AccountDirectories({ root: deps.root, storage, discard });
-    this.replicas = new ReplicaFiles({
-      root: deps.root,
-      clock: deps.clock,
-      isLent: (directory) => this.accounts.isLent(directory),
-      recall: (directory) => this.accounts.recall(directory),
-      discard,
-    });
+    this.#keepFiles = deps.keepFiles;
     this.#retainedWork = new RetainedWork({
       storage,
       directory: join(deps.root, 'ended'),
@@ -166,9 +161,6 @@ export class FileAttemptDirectories implements AttemptDirectories {
     if (bootId !== '-') this.#bootId = bootId;
     await this.#items?.recover();
     await this.accounts.start();
-    for (const name of await root.list('active'))
-      if (root.stat(`active/${name}/${manifestName}`))
-        await this.replicas.adopt(join(this.#root, 'active', name));
     await this.#ended.start();
     await this.#retainedWork.start();
     if ((await root.list('trash')).length > 0) void this.#emptyTrash();
@@ -400,7 +392,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     this.#launchedAt.delete(directory);
     this.#withOutputs.delete(directory);
     await this.accounts.recall(directory);
-    await this.replicas.keep(directory);
+    await this.#keepFiles?.(directory);
   }
 
   async startSnapshot(directory: string, query: SnapshotQuery, socket: number): Promise<void> {

@@ -13,7 +13,6 @@ const itemised = [
   'volumes',
   'volumes/.backups',
   'active',
-  'services',
   '.exec',
   '.exec/images',
   '.exec/microvm-images',
@@ -22,9 +21,7 @@ const itemised = [
 export async function measureDirectories(home: string, attempts: string): Promise<DiskEntry[]> {
   const inHome = (await entriesOf(home, '')).filter((name) => join(home, name) !== attempts);
   const listed = await Promise.all(['', ...itemised].map((parent) => entriesOf(attempts, parent)));
-  const inAttempts = listed
-    .flat()
-    .filter((path) => !itemised.includes(path) && !isServiceWithoutFiles(attempts, path));
+  const inAttempts = listed.flat().filter((path) => !itemised.includes(path));
   // du stays on one file system, so that it does not count shares.
   const overlays = inAttempts.filter(
     (path) => path.startsWith('active/') && hasOverlay(join(attempts, path)),
@@ -38,11 +35,6 @@ export async function measureDirectories(home: string, attempts: string): Promis
       ...inAttempts,
     ])),
   ];
-}
-
-function isServiceWithoutFiles(attempts: string, path: string): boolean {
-  using service = path.startsWith('services/') ? Directory.find(join(attempts, path)) : undefined;
-  return service?.listBytes().length === 0;
 }
 
 async function environmentsOf(attempts: string): Promise<string[]> {

@@ -1,378 +1,487 @@
 /**
- * Keeps the files that the replicas of services write to their working directories. This code is privileged,
- * and only renames entries and reads metadata.
+ * Keeps the files that the replicas of services write to their working directories, in the volumes of
+ * replica-volumes.ts. This code is privileged.
  *
- *     active/<attempt>/placed-files.json     the files that the node placed before the launch
- *     services/<service>/<version>.<time>/   a *set*: what one ended replica has written
+ * A replica starts with new copies of its inputs. The files of its data volume are linked over them, or else
+ * those of the newest set of its version. When it ends, the files that it has written are linked back.
  *
- * A replica has one *place* for such files, `work/`, and a second if it starts in a directory of its image.
- * The sets of that place have the version `<version>-image`.
- *
- * A replica starts with new copies of its inputs, and the newest set of its version is moved over them. Sets
- * are never evicted. Every move is a rename, so after a crash a file is in a set or in an attempt's
- * directory.
+ * Invariant: while an attempt's directory has a manifest, the places that it lists have the current files,
+ * and the volume has at most a mirror of them. Otherwise the volume has them. A mirror exists only
+ * while a job needs it, because programs such as gzip refuse a file with several links.
  */
 
-import type { Stats } from 'node:fs';
-import { join } from 'node:path/posix';
-import {
-  incidentalPath,
-  type ReplicaFileSet,
-  replicaFileSetsMax,
-} from '../../domain/tasks/replica-files.ts';
+import { basename, join, relative } from 'node:path/posix';
+import type { KnownService, ReplicaVolume } from '../../domain/tasks/replica-files.ts';
 import type { LaunchStep } from '../../execution/launch-steps.ts';
 import type { AttemptKey, ImageWorkdir, Launch } from '../../execution/ports.ts';
-import { Directory, treeDepthMax } from '../../lib/linux/directory.ts';
+import type { VolumeDirectories } from '../../execution/volumes/volumes.ts';
+import { errorText, MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { Slots } from '../../lib/slots.ts';
-import { findWrittenFiles } from './written-files.ts';
+import type { Log } from '../../lib/ports/log.ts';
+import { KeyedSlots } from '../../lib/slots.ts';
+import { pause } from '../../lib/system/clock.ts';
+import { bytesOf, directoryLike, entriesIn, type LinkOptions, linkTree } from './linked-trees.ts';
+import {
+  contentOf,
+  type Manifest,
+  manifestName,
+  openPlace,
+  type Place,
+  placesOf,
+  readManifest,
+  stampsIn,
+  writeManifest,
+  writtenIn,
+} from './replica-places.ts';
+import { ReplicaVolumes } from './replica-volumes.ts';
+import { ReplicaWatch, type WatchDirectory } from './replica-watch.ts';
 
-const setsDirectory = 'services';
-export const manifestName = 'placed-files.json';
-const manifestBytesMax = 256 << 20;
-const entriesPerTick = 500;
-
-interface Place {
-  /** Relative to the attempt's directory. */
-  readonly path: string;
-  readonly version: string;
-  readonly ignored: readonly string[];
-  /** The `stampOf` each placed file, by path. Paths are bytes, written as Latin-1. */
-  readonly placed: readonly (readonly [path: string, stamp: string])[];
-}
-
-/** Its own fields describe `work/`. */
-interface Manifest extends Omit<Place, 'path'> {
-  readonly service: string;
-  readonly image?: Place;
-}
+/** The directory of a data volume that has the files from the working directory of an image. */
+const imagePart = '.muster-workdir';
+/** How long a launch waits for the previous replica to release the data volume. */
+const handoverMsMax = 30_000;
+const handoverCheckMs = 100;
+/** How long `volumes` waits for a change. */
+const pollMs = 30_000;
 
 interface Replica {
-  readonly service: string;
-  readonly launchedAt: number;
-  /** Whether it has received a set. */
-  isRestored: boolean;
-  hasEnded: boolean;
+  readonly directory: string;
+  manifest: Manifest;
+  /** Its data volume, once it has one. */
+  volume?: string;
+  watch?: ReplicaWatch | undefined;
+  isRunning: boolean;
+}
+
+/** The working directory of a container that Docker or Podman runs, which is not a place while it runs. */
+export interface EngineFiles {
+  /** Whether the attempt in this directory has written data. */
+  hasUnsavedData(directory: string): Promise<boolean>;
+  /** Copies the files that it has written to its place. */
+  saveFiles(directory: string): Promise<void>;
 }
 
 interface Deps {
   readonly root: string;
   readonly clock: Clock;
-  /** Whether the working directory of an attempt is with its account's file process. */
-  isLent(this: void, directory: string): boolean;
-  /** Makes `work/` a plain directory in the attempt's directory. */
-  recall(this: void, directory: string): Promise<void>;
-  /** Moves a path to the trash. */
-  discard(this: void, path: string): Promise<void>;
+  readonly log: Log;
+  readonly volumes: VolumeDirectories;
+  readonly engine: EngineFiles | undefined;
 }
 
-const bytes = (path: string) => Buffer.from(path, 'latin1');
-/** The size is omitted, because a power cut can truncate a file that nothing has changed. */
-const stampOf = ({ ino, mtimeMs }: Stats) => `${ino} ${mtimeMs}`;
+const taskOf = (directory: string) => basename(directory).replace(/\.\d+$/, '');
 
 export class ReplicaFiles {
   readonly #deps: Deps;
-  /** The replicas whose files are still in their attempt's directory, by that directory. */
+  readonly #own: ReplicaVolumes;
+  /** The replicas that have a manifest, by their directories. */
   readonly #replicas = new Map<string, Replica>();
-  readonly #lock = new Slots(1);
-  #lastSetMs = 0;
+  /** By service id. */
+  readonly #locks = new KeyedSlots(1);
+  #services: ReadonlyMap<string, KnownService> = new Map();
+  #loaded: Promise<void> | undefined;
+  /** The directories of ended replicas whose files `keep` has yet to take. */
+  readonly #unkept = new Set<string>();
+  #revision = 0;
+  #endPoll = () => {};
 
   constructor(deps: Deps) {
     this.#deps = deps;
+    this.#own = new ReplicaVolumes(deps.root, deps.volumes, deps.clock);
+    this.#own.changes.subscribe(() => (this.#revision += 1));
   }
 
-  /** Tracks a replica that a previous process has launched. */
-  async adopt(directory: string): Promise<void> {
-    using attempt = Directory.open(directory);
-    const manifest = await readManifest(attempt);
-    const launchedAt = attempt.stat(manifestName)?.mtimeMs ?? 0;
-    if (manifest === undefined) return;
-    const { service } = manifest;
-    this.#replicas.set(directory, { service, launchedAt, isRestored: false, hasEnded: false });
+  /** Tracks the replicas that a previous process has launched. */
+  load(): Promise<void> {
+    return (this.#loaded ??= this.#load());
   }
 
-  /** Call this when an attempt has no processes any more. Its successor can then take its files. */
-  ended({ taskId, attempt }: AttemptKey): void {
-    if (this.#replicas.size === 0) return;
-    const replica = this.#replicas.get(join(this.#deps.root, 'active', `${taskId}.${attempt}`));
-    if (replica) replica.hasEnded = true;
+  async #load(): Promise<void> {
+    using active = Directory.find(join(this.#deps.root, 'active'));
+    for (const name of (await active?.list()) ?? []) {
+      const directory = join(this.#deps.root, 'active', name);
+      const manifest = active?.stat(join(name, manifestName)) && (await readManifest(directory));
+      if (manifest)
+        this.#track(directory, manifest, manifest.volume ?? (await this.#volumeOf(name)));
+    }
   }
 
-  /** Records the placed files of a launch, and moves a set into its working directory. */
-  async restore({ directory, replica, trees }: Launch): Promise<void> {
+  /** The data volume that this or an earlier attempt of a task has caused. */
+  async #volumeOf(directory: string): Promise<string | undefined> {
+    return (await this.#own.list()).find((it) => it.task_id === taskOf(directory))?.name;
+  }
+
+  #track(directory: string, manifest: Manifest, volume: string | undefined): Replica {
+    const replica: Replica = { directory, manifest, isRunning: false };
+    this.#replicas.set(directory, replica);
+    if (volume !== undefined) this.#borrow(replica, volume);
+    return replica;
+  }
+
+  #borrow(replica: Replica, volume: string): void {
+    const { volumes, engine } = this.#deps;
+    const whileTracked = (work: () => Promise<void>) => async () => {
+      using _ = await this.#locks.take(replica.manifest.service);
+      if (this.#replicas.get(replica.directory) === replica) await work();
+    };
+    replica.volume = volume;
+    volumes.loans.add(volume, {
+      attempt: basename(replica.directory),
+      mirror: whileTracked(async () => {
+        await engine?.saveFiles(replica.directory);
+        await this.#mirror(replica, volume, false);
+      }),
+      unmirror: whileTracked(() => this.#unmirror(replica)),
+    });
+  }
+
+  /** See `Housekeeping.setServices`. */
+  async setServices(services: readonly KnownService[]): Promise<void> {
+    this.#services = new Map(services.map((service) => [service.id, service]));
+    await this.load();
+    for (const replica of this.#replicas.values()) this.#updateWatch(replica);
+    for (const service of services) {
+      using _ = await this.#locks.take(service.id);
+      await this.#own.publishSets(service);
+    }
+  }
+
+  /** See `Housekeeping.replicaVolumes`. */
+  async volumes(after: number): Promise<{ revision: number; volumes: ReplicaVolume[] }> {
+    if (after === this.#revision) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const cancels = [
+        this.#own.changes.subscribe(resolve),
+        this.#deps.clock.after(pollMs, resolve),
+      ];
+      this.#endPoll = resolve;
+      await promise;
+      for (const cancel of cancels) cancel();
+    }
+    return { revision: this.#revision, volumes: await this.#own.list() };
+  }
+
+  stop(): void {
+    this.#endPoll();
+    for (const replica of this.#replicas.values()) this.setRunning(replica.directory, false);
+  }
+
+  directoryOf({ taskId, attempt }: AttemptKey): string {
+    return join(this.#deps.root, 'active', `${taskId}.${attempt}`);
+  }
+
+  has(directory: string): boolean {
+    return this.#replicas.has(directory);
+  }
+
+  setRunning(directory: string, isRunning: boolean): void {
+    const replica = this.#replicas.get(directory);
     if (replica === undefined) return;
-    const { root: path, clock, isLent, recall } = this.#deps;
-    // A predecessor's directory is retired only when the controller has acknowledged its result.
-    for (const [other, { service, hasEnded }] of this.#replicas)
-      if (service === replica.service && hasEnded && !isLent(other))
-        await recall(other).then(() => this.keep(other));
-    using _ = await this.#lock.take();
-    using root = Directory.open(path);
-    const parent = `${setsDirectory}/${replica.service}`;
+    replica.isRunning = isRunning && !this.#unkept.has(directory);
+    this.#updateWatch(replica);
+  }
+
+  #mayGetVolume({ manifest, volume }: Replica): boolean {
+    return volume === undefined && this.#services.get(manifest.service)?.may_hold_data === true;
+  }
+
+  #updateWatch(replica: Replica): void {
+    if (replica.isRunning && this.#mayGetVolume(replica)) {
+      replica.watch ??= new ReplicaWatch(this.#deps.clock, async (watch) => {
+        using _ = await this.#locks.take(replica.manifest.service);
+        if (replica.isRunning) await this.#createVolumeForData(replica, watch);
+      });
+      return;
+    }
+    replica.watch?.close();
+    replica.watch = undefined;
+  }
+
+  async #createVolumeForData(replica: Replica, watch?: WatchDirectory): Promise<void> {
+    const service = this.#services.get(replica.manifest.service);
+    if (!service || !this.#mayGetVolume(replica) || !(await this.#hasData(replica, watch))) return;
+    const volume = await this.#own.create(service, taskOf(replica.directory));
+    await this.#own.record(volume).catch(async (error: unknown) => {
+      await this.#deps.volumes.remove(volume.name);
+      throw error;
+    });
+    this.#borrow(replica, volume.name);
+    this.#updateWatch(replica);
+  }
+
+  async #hasData({ directory, manifest }: Replica, watch?: WatchDirectory): Promise<boolean> {
+    for (const place of placesOf(manifest)) {
+      using top = openPlace(directory, place);
+      if (top === undefined) continue;
+      watch?.(top, '');
+      if ((await contentOf(top, writtenIn(top, place), (path) => watch?.(top, path))) === 'data')
+        return true;
+    }
+    return watch !== undefined && (await this.#deps.engine?.hasUnsavedData(directory)) === true;
+  }
+
+  /** Records the placed files of a launch, and gives it the files of its predecessor. */
+  async restore(launch: Launch & Required<Pick<Launch, 'replica'>>): Promise<void> {
+    const { directory, image } = launch;
+    const { service, version, volume: assigned } = launch.replica;
+    await this.load();
+    const volume = assigned ?? (await this.#volumeOf(directory));
+    await this.#untilReleased(service, volume);
+    using _ = await this.#locks.take(service);
+    if (volume !== undefined) this.#assertFree(volume);
     // Created now, because a replica may end on a full disk.
-    await root.makeDirectory(parent, 0o700);
-    using attempt = Directory.open(directory);
-    using work = attempt.openDirectory('work');
-    await writeManifest(attempt, { ...replica, placed: await stampsIn(work) });
-    const tracked = { service: replica.service, launchedAt: clock.wallNow(), hasEnded: false };
-    const set = await newestSet(root, replica.service, replica.version);
-    this.#replicas.set(directory, { ...tracked, isRestored: set !== undefined });
-    if (set === undefined) return;
+    (await this.#own.openWaiting(service))[Symbol.dispose]();
+    using work = Directory.open(join(directory, 'work'));
+    const manifest: Manifest = {
+      service,
+      version,
+      ignored: [...launch.replica.ignored, imagePart, ...mountPointsInWork(launch)],
+      placed: await stampsIn(work),
+      hasOneOwner: image === undefined,
+      ...(volume !== undefined && { volume }),
+    };
+    const { uid = 0, gid = 0 } = work.stat() ?? {};
     // The driver gives the attempt only the entries that belong to the owner of `work/`.
-    const from = root.stat(set)?.uid;
-    const to = work.stat()?.uid;
-    if (to !== undefined && from !== to) await root.chownTree(set, to, from);
-    await this.#moveSet(root, set, work, trees !== undefined);
+    const ownerOf = (top: number | undefined) => (stats: { uid: number; gid: number }) =>
+      image === undefined || stats.uid === top ? { uid, gid } : stats;
+    const release = await this.#fill(work, { service, version, volume, part: '' }, (top) =>
+      process.getuid?.() === 0 ? ownerOf(top) : undefined,
+    );
+    await writeManifest(directory, manifest);
+    const replica = this.#track(directory, manifest, volume);
+    await release?.();
+    await this.#unmirror(replica);
+  }
+
+  /** Keeps the files of the service's ended replicas, and waits for one that still runs with the volume. */
+  async #untilReleased(service: string, volume: string | undefined): Promise<void> {
+    const { clock, volumes } = this.#deps;
+    const isLent = () => volume !== undefined && volumes.loans.attemptOf(volume) !== undefined;
+    for (const endMs = clock.now() + handoverMsMax; ; await pause(clock, handoverCheckMs)) {
+      for (const directory of this.#unkept)
+        if (this.#replicas.get(directory)?.manifest.service === service) await this.keep(directory);
+      if (!isLent() || clock.now() >= endMs) return;
+    }
+  }
+
+  #assertFree(volume: string): void {
+    const { volumes } = this.#deps;
+    volumes.assertExist([volume]);
+    const [writer = volumes.loans.attemptOf(volume)] = volumes.claims.writersOf([
+      volumes.filesOf(volume),
+    ]);
+    if (writer !== undefined)
+      throw new MusterError(
+        'UNAVAILABLE',
+        `attempt ${writer} still writes to the volume ${volume}`,
+      );
   }
 
   /** See `Launch.restoreWorkdir`. */
   async restoreWorkdir(directory: string, workdir: ImageWorkdir): Promise<boolean> {
-    const { path, ignored, isOverlay, ownerOf } = workdir;
-    using _ = await this.#lock.take();
-    using attempt = Directory.open(directory);
-    const manifest = await readManifest(attempt);
-    const tracked = this.#replicas.get(directory);
-    if (manifest === undefined || tracked === undefined) return false;
-    using target = attempt.openDirectory(path);
+    const { base, path, ignored, ownerOf } = workdir;
+    const replica = this.#replicas.get(directory);
+    if (replica === undefined) return false;
+    const { manifest, volume } = replica;
+    const { service } = manifest;
+    using _ = await this.#locks.take(service);
+    using target = openPlace(directory, workdir);
+    if (target === undefined) return false;
     const version = `${manifest.version}-image`;
-    const image = { path, version, ignored, placed: await stampsIn(target) };
-    await writeManifest(attempt, { ...manifest, image });
-    using root = Directory.open(this.#deps.root);
-    const set = await newestSet(root, manifest.service, version);
-    if (set === undefined) return false;
-    tracked.isRestored = true;
-    if (ownerOf) await root.changeTree(set, ownerOf);
-    await this.#moveSet(root, set, target, isOverlay);
-    return true;
-  }
-
-  async #moveSet(root: Directory, set: string, to: Directory, isOverlay: boolean): Promise<void> {
-    using from = root.openDirectory(set);
-    await moveOver(from, to, isOverlay);
-    await this.#deps.discard(join(this.#deps.root, set));
-  }
-
-  /** Turns each place of an ended replica into a set, unless the replica has written nothing there. */
-  async keep(directory: string): Promise<void> {
-    if (!this.#replicas.has(directory)) return;
-    using _ = await this.#lock.take();
-    using attempt = Directory.find(directory);
-    const manifest = attempt && this.#replicas.has(directory) && (await readManifest(attempt));
-    if (attempt && manifest)
-      for (const place of [{ ...manifest, path: 'work' }, manifest.image])
-        if (place) await this.#keepPlace(attempt, manifest.service, place);
-    this.#replicas.delete(directory);
-  }
-
-  async #keepPlace(attempt: Directory, service: string, place: Place): Promise<void> {
-    if (!attempt.stat(place.path)?.isDirectory()) return;
-    await attempt.chmod(place.path, 0o700);
-    using files = attempt.openDirectory(place.path);
-    const { isWritten, unwritten } = await compare(files, place);
-    if (!isWritten) return;
-    for (const path of unwritten) await files.remove(bytes(path)).catch(() => {});
-    using root = Directory.open(this.#deps.root);
-    const parent = `${setsDirectory}/${service}`;
-    await root.makeDirectory(parent, 0o700);
-    this.#lastSetMs = Math.max(this.#lastSetMs + 1, Math.floor(this.#deps.clock.wallNow()));
-    const time = String(this.#lastSetMs).padStart(14, '0');
-    await attempt.rename(place.path, `${parent}/${place.version}.${time}`, root);
+    const image = { ...(base && { base }), path, version, ignored, placed: await stampsIn(target) };
+    const source = { service, version, volume, part: imagePart };
+    const release = await this.#fill(target, source, () => ownerOf);
+    await writeManifest(directory, { ...manifest, image });
+    replica.manifest = { ...manifest, image };
+    await release?.();
+    await this.#unmirror(replica);
+    return release !== undefined;
   }
 
   /**
-   * See `Housekeeping.replicaFiles`.
-   * @param hasUnsavedFiles Whether a running attempt has written files that are not yet in its directory.
+   * Links a part of a data volume, or else the newest set, into a place.
+   * @param ownersFor Receives the owner of the source's top directory.
+   * @returns Undefined if there are no such files. Otherwise a function to call once the manifest is written.
    */
-  async describe(service: string, hasUnsavedFiles?: (directory: string) => Promise<boolean>) {
-    const { root: path } = this.#deps;
-    using root = Directory.open(path);
-    const parent = `${setsDirectory}/${service}`;
-    const sets: ReplicaFileSet[] = [];
-    for (const name of (await root.list(parent).catch(() => []))
-      .toSorted(byTime)
-      .slice(0, replicaFileSetsMax)) {
-      const { files, count, diskBytes } = await findWrittenFiles(root, `${parent}/${name}`, 0, 0);
-      const examples = files.map((it) => it.path).filter((it) => !incidentalPath.test(it));
-      sets.push({
-        path: join(path, parent, name),
-        kept_at_ms: timeOf(name),
-        file_count: count,
-        size_bytes: diskBytes,
-        examples: examples
-          .toSorted()
-          .slice(0, 3)
-          .map((it) => it.slice(0, 200)),
-      });
-    }
-    for (const [directory, replica] of this.#replicas) {
-      if (replica.service !== service) continue;
-      if ((await isWriting(directory, replica)) || (await hasUnsavedFiles?.(directory)))
-        return { sets, is_writing: true };
-    }
-    return { sets, is_writing: false };
+  async #fill(
+    place: Directory,
+    from: { service: string; version: string; volume: string | undefined; part: string },
+    ownersFor: (uid: number | undefined) => LinkOptions['ownerOf'],
+  ): Promise<(() => Promise<void>) | undefined> {
+    const { service, version, volume, part } = from;
+    const set = volume === undefined ? await this.#own.newestSet(service, version) : undefined;
+    using parent =
+      volume === undefined
+        ? set && Directory.open(set.parent)
+        : await this.#deps.volumes.openFiles(volume);
+    const name = set?.name ?? part;
+    if (!parent?.stat(name)?.isDirectory()) return undefined;
+    using source = parent.openDirectory(name);
+    const ownerOf = ownersFor(source.stat()?.uid);
+    await linkTree(source, place, { selects: (it) => it !== imagePart, ownerOf, isFinal: true });
+    if (set) return () => this.#own.removeSet(service, set);
+    // The manifest must not reach the disk before the files that it declares current.
+    await place.syncFileSystem();
+    return async () => {};
   }
 
-  /** Deletes all sets of a service. */
-  async remove(service: string): Promise<void> {
-    using _ = await this.#lock.take();
-    using root = Directory.open(this.#deps.root);
-    const parent = `${setsDirectory}/${service}`;
-    for (const name of await root.list(parent).catch(() => []))
-      await this.#deps.discard(join(this.#deps.root, parent, name));
+  async #mirror({ directory, manifest }: Replica, volume: string, isFinal: boolean): Promise<void> {
+    using files = await this.#deps.volumes.openFiles(volume, 'for writing');
+    for (const place of placesOf(manifest)) {
+      using top = openPlace(directory, place);
+      const stats = top?.stat();
+      if (!top || !stats) continue;
+      const part = place === manifest.image ? imagePart : '';
+      // The mode of a place is that of the attempt, and says nothing about the data.
+      const like = Object.assign(stats, { mode: 0o755 });
+      using target = await directoryLike(like, files, part, undefined, true);
+      const deletes = (path: string) => path !== imagePart;
+      await linkTree(top, target, { selects: writtenIn(top, place), deletes, isFinal });
+    }
+  }
+
+  async #unmirror({ directory, manifest, volume }: Replica): Promise<void> {
+    const { volumes } = this.#deps;
+    if (volume === undefined || volumes.loans.needsMirror(volume)) return;
+    using files = await volumes.openFiles(volume);
+    for (const place of placesOf(manifest)) {
+      using top = openPlace(directory, place);
+      // Copies on another file system do no harm, and would be expensive to make again.
+      if (top?.stat()?.dev !== files.stat()?.dev) continue;
+      for (const name of files.listBytes())
+        if ((String(name) === imagePart) === (place === manifest.image))
+          await files.removeTreeSafely(name);
+    }
+  }
+
+  /** Like `keep`, but only logs a failure. The next launch and the attempt's retirement try again. */
+  async ended(directory: string): Promise<void> {
+    if (!this.#replicas.has(directory)) return;
+    this.#unkept.add(directory);
+    await this.keep(directory).catch((error: unknown) =>
+      this.#deps.log.warn("failed to keep a replica's files", { problem: errorText(error) }),
+    );
+  }
+
+  /** Takes the files that an ended replica has written. Call it before the directory is deleted or reused. */
+  async keep(directory: string): Promise<void> {
+    await this.load();
+    const replica = this.#replicas.get(directory);
+    if (replica === undefined) return;
+    this.setRunning(directory, false);
+    const { service } = replica.manifest;
+    using _ = await this.#locks.take(service);
+    if (this.#replicas.get(directory) !== replica) return;
+    await this.#createVolumeForData(replica);
+    const { manifest, volume } = replica;
+    using attempt = Directory.open(directory);
+    let isKept = volume !== undefined;
+    if (volume === undefined) {
+      for (const place of placesOf(manifest)) if (await this.#addSet(replica, place)) isKept = true;
+    } else {
+      await this.#mirror(replica, volume, true);
+      using files = await this.#deps.volumes.openFiles(volume);
+      await files.syncFileSystem();
+    }
+    await attempt.remove(manifestName);
+    // A manifest that reappeared after a power cut would declare the emptied places current.
+    if (isKept) await attempt.syncEntries();
+    this.#replicas.delete(directory);
+    this.#unkept.delete(directory);
+    try {
+      if (isKept) for (const place of placesOf(manifest)) await unlinkWritten(directory, place);
+    } finally {
+      if (volume !== undefined) this.#deps.volumes.loans.delete(volume);
+    }
+    const known = this.#services.get(service);
+    if (known) await this.#own.publishSets(known);
+  }
+
+  /** Resolves with false if the replica has written nothing to the place. */
+  async #addSet({ directory, manifest }: Replica, place: Place): Promise<boolean> {
+    using top = openPlace(directory, place);
+    const stats = top?.stat();
+    if (!top || !stats) return false;
+    const selects = writtenIn(top, place);
+    if ((await contentOf(top, selects)) === 'nothing') return false;
+    await this.#own.addSet(manifest.service, place.version, async (parent, name) => {
+      using set = await directoryLike(stats, parent, name, undefined, true);
+      await linkTree(top, set, { selects, isFinal: true });
+    });
+    return true;
+  }
+
+  /** The ids of the container layers that have files which are not kept yet. */
+  layersInUse(): string[] {
+    const bases = [...this.#replicas.values()].flatMap(
+      ({ manifest }) => manifest.image?.base ?? [],
+    );
+    return bases.map((base) => basename(base).replace(/\.\d+$/, ''));
   }
 
   /** See `Housekeeping.pruneContainers`. */
   async prune(kept: readonly string[]): Promise<boolean> {
-    using _ = await this.#lock.take();
-    using root = Directory.open(this.#deps.root);
-    const inUse = new Set(this.#replicas.values().map(({ service }) => service));
-    const services = await root.list(setsDirectory).catch(() => []);
-    const obsolete = new Set(services).difference(new Set(kept));
-    for (const service of obsolete.difference(inUse))
-      await this.#deps.discard(join(this.#deps.root, setsDirectory, service));
-    return obsolete.isDisjointFrom(inUse);
+    await this.load();
+    const inUse = new Set(this.#replicas.values().map(({ manifest }) => manifest.service));
+    await this.#own.pruneWaiting(new Set([...inUse, ...kept]));
+    return inUse.isSubsetOf(new Set(kept));
   }
+}
+
+/** A runtime creates an empty file for a mount point. */
+function mountPointsInWork({ files = [], volumes, mounts }: Launch): string[] {
+  const targets = [...files, ...Object.keys({ ...volumes, ...mounts })];
+  return targets.flatMap((path) => (path.startsWith('/work/') ? relative('/work', path) : []));
+}
+
+/** Removes the second links of kept files, because a later change of their owner would affect the volume. */
+async function unlinkWritten(directory: string, place: Place): Promise<void> {
+  using top = openPlace(directory, place);
+  if (top === undefined) return;
+  for await (const [path, stats] of entriesIn(top, writtenIn(top, place)))
+    if (!stats.isDirectory()) await top.remove(bytesOf(path));
 }
 
 /** Must follow `workDirectoriesStep`, which takes the working directory from the file process. */
-export function replicaFilesStep(replicas: ReplicaFiles): LaunchStep {
+export function replicaFilesStep(replicas: ReplicaFiles, volumes: VolumeDirectories): LaunchStep {
   return {
-    start: (next, events) =>
-      next({
+    async start(next, events) {
+      await replicas.load();
+      return await next({
         ...events,
         exited(key, exit) {
-          replicas.ended(key);
-          events.exited(key, exit);
+          const directory = replicas.directoryOf(key);
+          // The controller may move or replace the volume as soon as it learns of the exit.
+          if (!replicas.has(directory)) return events.exited(key, exit);
+          void replicas.ended(directory).then(() => events.exited(key, exit));
         },
-      }),
+      });
+    },
+    async stop(next) {
+      replicas.stop();
+      await next();
+    },
     async launch(next, launch) {
+      const { directory, replica } = launch;
+      await using _ = launch.volumes && (await volumes.loans.mount(launch));
+      if (replica === undefined) return await next(launch);
       try {
-        if (launch.replica === undefined) return await next(launch);
-        await replicas.restore(launch);
-        await next({
-          ...launch,
-          restoreWorkdir: (workdir) => replicas.restoreWorkdir(launch.directory, workdir),
-        });
+        await replicas.restore({ ...launch, replica });
+        const restoreWorkdir = (workdir: ImageWorkdir) =>
+          replicas.restoreWorkdir(directory, workdir);
+        await next({ ...launch, restoreWorkdir });
+        replicas.setRunning(directory, true);
       } catch (error) {
-        replicas.ended(launch.key);
+        await replicas.ended(directory);
         throw error;
       }
     },
-    async adopt(next, key, ...rest) {
-      const state = await next(key, ...rest);
-      if (state !== 'running') replicas.ended(key);
+    async adopt(next, key, directory, ...rest) {
+      const state = await next(key, directory, ...rest);
+      if (state === 'running') replicas.setRunning(directory, true);
+      else await replicas.ended(directory);
       return state;
     },
   };
-}
-
-const timeOf = (set: string) => Number(set.slice(set.lastIndexOf('.') + 1)) || 0;
-const byTime = (a: string, b: string) => timeOf(b) - timeOf(a);
-
-async function newestSet(root: Directory, service: string, version: string) {
-  const parent = `${setsDirectory}/${service}`;
-  const names = (await root.list(parent)).filter((name) => name.startsWith(`${version}.`));
-  return names.length > 0 ? `${parent}/${names.toSorted().at(-1)}` : undefined;
-}
-
-async function isWriting(directory: string, { isRestored, launchedAt }: Replica): Promise<boolean> {
-  if (isRestored) return true;
-  using attempt = Directory.find(directory);
-  if (attempt === undefined) return false;
-  // `work/` can now be an overlay, which the manifest does not describe, so this compares times.
-  const { files } = await findWrittenFiles(attempt, 'work', launchedAt, launchedAt);
-  if (files.some((it) => !it.mayBeInput && !incidentalPath.test(it.path))) return true;
-  const image = (await readManifest(attempt))?.image;
-  if (!image || !attempt.stat(image.path)?.isDirectory()) return false;
-  using workdir = attempt.openDirectory(image.path);
-  return (await compare(workdir, image)).isWritten;
-}
-
-async function stampsIn(top: Directory): Promise<Place['placed']> {
-  return await Array.fromAsync(filesIn(top), ([file, stats]) => [file, stampOf(stats)] as const);
-}
-
-async function writeManifest(attempt: Directory, manifest: Manifest): Promise<void> {
-  await attempt.replaceFile(manifestName, JSON.stringify(manifest), 0o600);
-  await attempt.sync(manifestName);
-}
-
-async function readManifest(attempt: Directory): Promise<Manifest | undefined> {
-  try {
-    // `writeManifest` wrote this file, in a directory that the attempt cannot change.
-    return JSON.parse(
-      String((await attempt.read(manifestName, manifestBytesMax))?.bytes),
-    ) as Manifest;
-  } catch {
-    return undefined;
-  }
-}
-
-/** Yields every entry but the directories. A directory that cannot be examined counts as a file. */
-async function* filesIn(top: Directory): AsyncIterable<readonly [path: string, stats: Stats]> {
-  const directories = [{ prefix: '', depth: 0 }];
-  let entries = 0;
-  for (const { prefix, depth } of directories) {
-    let names: readonly Buffer[];
-    try {
-      names = top.listBytes(bytes(prefix));
-    } catch {
-      const stats = top.stat(bytes(prefix));
-      if (stats) yield [prefix, stats];
-      continue;
-    }
-    for (const name of names) {
-      if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
-      const path = prefix + name.toString('latin1');
-      const stats = top.stat(bytes(path));
-      if (stats?.isDirectory() && depth < treeDepthMax)
-        directories.push({ prefix: `${path}/`, depth: depth + 1 });
-      else if (stats) yield [path, stats];
-    }
-  }
-}
-
-/** Finds out whether a place has any written file, and lists its other files. */
-async function compare(work: Directory, { placed, ignored }: Place) {
-  const stamps = new Map(placed);
-  const prefixes = ignored.map((path) => `${Buffer.from(path).toString('latin1')}/`);
-  const unwritten: string[] = [];
-  let isWritten = false;
-  for await (const [path, stats] of filesIn(work)) {
-    // A stale socket would keep the next replica from listening.
-    const isUnwritten =
-      stats.isSocket() ||
-      stamps.get(path) === stampOf(stats) ||
-      prefixes.some((prefix) => `${path}/`.startsWith(prefix));
-    if (isUnwritten) unwritten.push(path);
-    // An overlay records a deletion as a device.
-    else isWritten ||= !stats.isCharacterDevice() && !incidentalPath.test(path);
-  }
-  return { isWritten, unwritten };
-}
-
-/**
- * Moves the entries of a set into a working directory, and replaces what is in the way.
- * @param isOverlay Whether `work` is the upper layer of an overlay, which can use the set's deletions.
- */
-async function moveOver(set: Directory, work: Directory, isOverlay: boolean): Promise<void> {
-  let entries = 0;
-  for (const name of set.listBytes()) {
-    if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
-    const own = set.stat(name);
-    const placed = work.stat(name);
-    if (own === undefined || (own.isCharacterDevice() && !isOverlay)) continue;
-    // Without root, only a writable directory can be moved or emptied.
-    if (own.isDirectory() && (own.mode & 0o700) !== 0o700)
-      await set.chmod(name, (own.mode & 0o777) | 0o700);
-    if (own.isDirectory() && placed?.isDirectory()) {
-      using from = set.openDirectory(name);
-      using to = work.openDirectory(name);
-      await moveOver(from, to, isOverlay);
-      continue;
-    }
-    if (placed?.isDirectory()) await work.removeTreeSafely(name);
-    else if (placed) await work.remove(name);
-    await set.rename(name, name, work);
-  }
 }

@@ -9,6 +9,7 @@ import { sharesModule } from '../../apps/shares/node-module.ts';
 import { slurmHook } from '../../apps/slurm/attempt-hook.ts';
 import { slurmModule } from '../../apps/slurm/node-module.ts';
 import { departureModule } from '../../apps/volumes/node/departure.ts';
+import { replicaVolumesModule } from '../../apps/volumes/node/replica-volumes.ts';
 import { volumeJobsModule } from '../../apps/volumes/node-module.ts';
 import { backupsModule } from '../../core/high-availability/backups/node-module.ts';
 import { inventoryModule, probesModule } from '../../core/nodes/inventory/node-module.ts';
@@ -193,6 +194,7 @@ export function createWorkerModules(
     lending,
     tasks,
     drivers: driversModule(context, adapters, { client }),
+    replicaVolumes: replicaVolumesModule(context, adapters, { link }),
     packages,
     serviceImages: serviceImagesModule(context, adapters, { client }),
     volumeJobs: volumeJobsModule(context, adapters, {

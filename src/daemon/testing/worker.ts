@@ -100,9 +100,7 @@ export class TestWorker {
     const send = (outgoing: OutgoingMessage) => {
       queueMicrotask(() => this.#respondToProbe(outgoing));
       this.#sent.push(outgoing);
-      const result = outgoing.message_type.startsWith('image_tag_')
-        ? { image: this.taggedImage }
-        : outgoing.message_type === 'replica_files_request' && { sets: [], is_writing: false };
+      const result = outgoing.message_type.startsWith('image_tag_') && { image: this.taggedImage };
       if (result) {
         const data = { original_message_id: outgoing.message_id ?? '', result };
         queueMicrotask(() => this.#send({ message_type: 'ack', data }));

@@ -850,6 +850,8 @@ export type RequestedSpec = Static<typeof RequestedSpec>;
 /** The fields that only the controller sets. The API neither accepts nor returns them. */
 const controllerFields = optional({
   container_id: name(64, 'the replicas with the same id keep the files of their container'),
+  layer_id: name(64, 'like `container_id`, for a replica that also has /work'),
+  data_volume: name(64, 'the volume with the files that earlier replicas have written'),
   stop_before: Type.Array(Type.String({ minLength: 1, maxLength: 64 }), {
     maxItems: 1024,
     description:

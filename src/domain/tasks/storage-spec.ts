@@ -14,6 +14,7 @@ const none: readonly never[] = [];
 /** The storage fields, of a stored spec or of one in an API response. */
 interface StorageSpec {
   readonly volumes?: readonly Wire<typeof VolumeMount>[] | Readonly<Record<string, string>>;
+  readonly data_volume?: string;
   readonly mounts?: readonly HostMount[] | Readonly<Record<string, string>>;
 }
 
@@ -35,12 +36,13 @@ export function hostMountsOf({ mounts }: StorageSpec): readonly HostMount[] {
   return Object.entries(mounts).map(([source, target]) => ({ source, target }));
 }
 
-/** The names of the volumes that any of the specs mounts, without duplicates. */
+/** The names of the volumes that any of the specs mounts or keeps its data in, without duplicates. */
 export function mountedVolumesOf(
   ...specs: readonly (StorageSpec | undefined)[]
 ): readonly string[] {
-  if (specs.every((spec) => spec?.volumes === undefined)) return none;
-  return [...new Set(specs.flatMap((spec) => volumesOf(spec).map(({ name }) => name)))];
+  if (specs.every((spec) => (spec?.volumes ?? spec?.data_volume) === undefined)) return none;
+  const mounted = specs.flatMap((spec) => volumesOf(spec).map(({ name }) => name));
+  return [...new Set([...mounted, ...specs.flatMap((spec) => spec?.data_volume ?? [])])];
 }
 
 /** The names of the volumes that the spec mounts for writing. */
@@ -87,7 +89,8 @@ export function writesToShare(spec: StorageSpec, kind: 'named' | 'local'): boole
 export type VolumeAccess = 'reader' | 'exclusive' | `service:${string}`;
 
 export function volumeAccessOf(spec: TaskSpec): VolumeAccess {
-  if (spec.volumes === undefined || writtenVolumesOf(spec).length === 0) return 'reader';
+  const writes = spec.volumes !== undefined && writtenVolumesOf(spec).length > 0;
+  if (!writes && spec.data_volume === undefined) return 'reader';
   const isService = spec.lifetime === 'service' || spec.project_network !== undefined;
   return isService ? `service:${spec.name ?? ''}` : 'exclusive';
 }

@@ -330,6 +330,7 @@ export class VolumeCopies {
       for (const path of staged.paths) await workspaces.create(job.id, path.name, path);
     const stages = await mountStages(workspaces, partNamesOf(staged), byPart);
     const pass = async (kind: 'live' | 'frozen', writers: readonly Writer[], stop: AbortSignal) => {
+      await volumes.loans.mirror(staged.names);
       const last = this.#passes.get(job.id);
       const next = { atMs: clock.wallNow(), inodes: await mappedInodes(writers) };
       const inodes = [...new Set([...(last?.inodes ?? []), ...next.inodes])];
@@ -410,9 +411,10 @@ export class VolumeCopies {
       ...names.map((name) => volumes.filesOf(name)),
       ...paths.map(({ source }) => source),
     ];
-    const writers = volumes.claims
-      .writersOf(sources)
-      .map(async (name) => ({ name, pids: (await driver.pidsOf?.(name)) ?? [] }));
+    const borrowers = names.flatMap((name) => volumes.loans.attemptOf(name) ?? []);
+    const writers = [...new Set([...volumes.claims.writersOf(sources), ...borrowers])].map(
+      async (name) => ({ name, pids: (await driver.pidsOf?.(name)) ?? [] }),
+    );
     return (await Promise.all(writers)).filter(({ pids }) => pids.length > 0);
   }
 }

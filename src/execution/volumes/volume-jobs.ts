@@ -37,6 +37,8 @@ export interface VolumeJobsDeps {
 
 const summaryLine = /^(tar: Exiting|Fatal: There were|Warning: |$)/;
 const warningsMax = 20;
+/** Linking a file again changes its ctime, so the next round of a replication would have to compare it. */
+const mirrorKeptMs = 10 * 60_000;
 
 export class SandboxedVolumeJobs implements VolumeJobs {
   readonly #deps: VolumeJobsDeps;
@@ -113,16 +115,21 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     // The name of the job among the users of a volume. It is also the key of its mount stage.
     const place = join(this.#deps.volumes.path, `job-${randomUUID()}`);
     this.#running += 1;
+    let mirrors: AsyncDisposable | undefined;
     try {
       await using _ = streams.meter;
       if (this.#running > driverLimits.volumeJobsMax)
         throw new MusterError('UNAVAILABLE', 'too many volume operations on the node; try again');
+      mirrors = await this.#deps.volumes.loans.read(volumesOfJob(job));
       await this.#run(job, streams, place, identity);
     } finally {
       this.#running -= 1;
       await this.#deps.volumes.close(volumesOfJob(job), place);
       for (const other of [repositoryPlace(place), workspacesPlace(place)])
         await this.#deps.volumes.close([], other);
+      const release = async () => await mirrors?.[Symbol.asyncDispose]();
+      if (job.action === 'snapshot') this.#deps.clock.after(mirrorKeptMs, () => void release());
+      else await release();
     }
   }
 

@@ -11,6 +11,7 @@ import { MountedDirectories } from '../mounts/mounted-directories.ts';
 import { PathClaims } from '../mounts/path-claims.ts';
 import { CacheClaims } from './cache-claims.ts';
 import { openWorkspace, removeWorkspace, workspaceExists } from './private-workspace.ts';
+import { VolumeLoans } from './volume-loans.ts';
 
 /**
  * The directory of all volumes. It is inside the attempts directory, so that runners can access it.
@@ -62,6 +63,7 @@ export class VolumeDirectories {
   readonly mounted = new MountedDirectories();
   readonly caches: CacheClaims = new CacheClaims(this, cachePrefix);
   readonly layers: ContainerLayers;
+  readonly loans = new VolumeLoans((name) => this.#users.has(name));
   readonly #attemptsDirectory: string;
   /** Volume name → the attempts that are using it → whether its files were given to that attempt. */
   readonly #users = new Map<string, Map<string, boolean>>();
@@ -164,7 +166,8 @@ export class VolumeDirectories {
       const users = this.#users.get(name) ?? new Map<string, boolean>();
       using volume = await this.#create(name);
       const keepsOwners = readOnly.includes(name) && volume.stat(containerMark) !== undefined;
-      const isAssigned = uid !== undefined && users.size === 1 && !keepsOwners;
+      const isLent = this.loans.attemptOf(name) !== undefined;
+      const isAssigned = uid !== undefined && users.size === 1 && !keepsOwners && !isLent;
       if (users.size === 1) await volume.chmod('', 0o700);
       if (isAssigned) await assign(volume, name, uid);
       else if (volume.stat(chownTempDirectory))
@@ -317,7 +320,8 @@ export class VolumeDirectories {
 
   /** Throws UNAVAILABLE while an attempt or a job is using the volume. */
   assertIdle(name: string): void {
-    if (this.#users.has(name)) throw inUse(name, this.#users.get(name));
+    const user = this.#users.get(name)?.keys().next().value ?? this.loans.attemptOf(name);
+    if (user !== undefined) throw inUse(name, user);
   }
 
   /** Opens an existing volume for a job, which keeps sandboxes from changing its owners. */
@@ -368,6 +372,24 @@ export class VolumeDirectories {
     if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
     await parent.rename(path, filesDirectory, volume);
     await volume.syncFileSystem();
+  }
+
+  async createEmpty(name: string): Promise<void> {
+    using _ = await this.#create(name);
+  }
+
+  /**
+   * Opens the files of a volume for the replica to which it is lent. Rejects with NOT_FOUND.
+   * @param use For writing, the files can then have any owner and mode.
+   */
+  async openFiles(name: string, use?: 'for writing'): Promise<Directory> {
+    this.assertExist([name]);
+    using volume = Directory.open(join(this.path, name));
+    await undoHalfReplacement(volume);
+    if (volume.stat(chownTempDirectory)) await volume.rename(chownTempDirectory, filesDirectory);
+    if (use && process.getuid?.() === 0 && !volume.stat(containerMark))
+      await volume.writeFile(containerMark, '', 0o600);
+    return volume.openDirectory(filesDirectory);
   }
 
   /** Creates the directory of a volume, but not its files. They will be in `location`, if that is set. */
@@ -439,7 +461,7 @@ export class VolumeDirectories {
     const start = `${cachePrefix}${cache}.`;
     const copies = all.filter((it) => it.startsWith(start) && /^\d+$/.test(it.slice(start.length)));
     const used = copies.find((copy) => this.#users.has(copy));
-    if (used !== undefined) throw inUse(cache, this.#users.get(used));
+    if (used !== undefined) throw inUse(cache, this.#users.get(used)?.keys().next().value);
     for (const copy of copies) await this.remove(copy);
   }
 
@@ -496,9 +518,9 @@ async function assign(volume: Directory, name: string, uid: number): Promise<voi
   await volume.chmod('', 0o750);
 }
 
-function inUse(name: string, users: ReadonlyMap<string, boolean> | undefined): MusterError {
+function inUse(name: string, attempt: string | undefined): MusterError {
   return new MusterError('UNAVAILABLE', `the volume ${name} is still in use on this node`, {
-    details: `attempt ${users?.keys().next().value} is using the volume`,
+    details: `attempt ${attempt} is using the volume`,
     suggestion: 'stop that task or service, wait until it has exited, and try again',
   });
 }

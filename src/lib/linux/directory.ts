@@ -31,6 +31,7 @@ import {
 import { setXattr } from './special-files.ts';
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, O_WRONLY } = fs.constants;
+const { COPYFILE_EXCL } = fs.constants;
 
 const readAt = promisify(fs.read);
 
@@ -296,6 +297,27 @@ export class Directory implements Disposable {
     using source = this.#entry(from);
     using target = toDirectory.#entry(to);
     fs.renameSync(source.path, target.path);
+  }
+
+  /**
+   * Creates a hard link to a file or a symbolic link. On another file system, it creates a copy with the
+   * same mode and modification time, and as root with the same owner.
+   */
+  async linkOrCopy(from: RelativePath, to: RelativePath, toDirectory: Directory): Promise<void> {
+    using source = this.#entry(from, 'async');
+    using target = toDirectory.#entry(to, 'async');
+    try {
+      return fs.linkSync(source.path, target.path);
+    } catch (error) {
+      ignore('EXDEV')(error);
+    }
+    using held = hold(source.path);
+    const { stats } = held;
+    if (stats.isSymbolicLink()) fs.symlinkSync(fs.readlinkSync(source.path, 'buffer'), target.path);
+    else if (stats.isFile()) await promises.copyFile(held.path, target.path, COPYFILE_EXCL);
+    else throw wrongType(from, 'a file or a symbolic link');
+    if (process.getuid?.() === 0) fs.lchownSync(target.path, stats.uid, stats.gid);
+    fs.lutimesSync(target.path, stats.atimeMs / 1000, stats.mtimeMs / 1000);
   }
 
   /** Removes a file, a link or an empty directory. Does nothing if its parent has no such entry. */

@@ -92,7 +92,6 @@ export function disksModule(deps: Deps): ControllerModule {
   function nameOf(kind: DiskKind, id: string): string | null {
     // The id of a cache starts with a hash of its account.
     if (kind === 'cache') return id.slice(id.indexOf('.') + 1);
-    if (kind === 'service files') return services.all.find((it) => it.id === id)?.name ?? id;
     const task = kind === 'running task' && tasks.task(id);
     if (task) return publicTitle(task.spec);
     return (kind === 'image' ? id.slice(0, 12) : id) || null;

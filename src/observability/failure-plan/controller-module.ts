@@ -122,7 +122,7 @@ export function failurePlanModule({
     const active = services.all.filter(({ isStopped, replicas }) => !isStopped && replicas > 0);
     return [...Map.groupBy(active, ({ project, name }) => project?.name ?? name)].map(
       ([name, members]) => {
-        const stateful = members.find(({ spec }) => hasLocalData(spec));
+        const stateful = members.find((it) => it.dataVolume ?? hasLocalData(it.spec));
         const application =
           stateful && applicationOf({ kind: 'service', name: stateful.name }, services.all);
         const replication = replicated.find((one) => one.services.includes(stateful?.name));

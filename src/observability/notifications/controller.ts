@@ -13,7 +13,7 @@ import { invalidField, MusterError, succeeds } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
-import { Collection, type Step } from '../../platform/store/controller/collection.ts';
+import { Collection, commitWith, type Step } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { ChannelSender, ChannelSenders } from '../alerts/controller/delivery.ts';
 import type { AlertMessage } from '../alerts/model/alert.ts';
@@ -169,6 +169,12 @@ export class TaskNotifications implements Reconciler {
     return [...starts.values()].flat();
   }
 
+  /** Sends a notification on every channel. */
+  async announce(subject: Subject): Promise<void> {
+    await commitWith().commit(this.#deps.store, [], this.#queue({ notify: ['all'] }, subject));
+    this.wake();
+  }
+
   /** Returns the store changes for the end of a task or job array. */
   ended(spec: TaskSpec, subject: Subject, state: TaskState): readonly Step[] {
     const isWanted = spec.notify_on?.some((one) => one === state) ?? true;
@@ -182,7 +188,7 @@ export class TaskNotifications implements Reconciler {
    * Returns the store changes that queue a notification on each channel that the spec requests.
    * Notifications beyond `taskLimits.pendingNotificationsMax` are dropped.
    */
-  #queue({ notify = [] }: TaskSpec, { id, path, text }: Subject): readonly Step[] {
+  #queue({ notify = [] }: Pick<TaskSpec, 'notify'>, { id, path, text }: Subject): readonly Step[] {
     const names = this.#deps.channels().map(({ name }) => name);
     const selected = names.filter((name) => notify.some((one) => one === name || one === 'all'));
     const capacity = taskLimits.pendingNotificationsMax - this.#pending.size;

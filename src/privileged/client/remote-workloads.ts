@@ -28,8 +28,10 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
       removeCache: (name) => connection.call('driver.removeCache', { name }),
       testStorage: () => connection.call('driver.testStorage', {}),
       containerLevel: (id) => connection.call('driver.containerLevel', { id }),
-      replicaFiles: (service, remove) =>
-        connection.call('driver.replicaFiles', { service, remove }),
+      async setServices(services) {
+        await connection.call('driver.replicaVolumes', { after: -1, services: [...services] });
+      },
+      replicaVolumes: (after) => connection.call('driver.replicaVolumes', { after }),
       pruneContainers: (kept, services) =>
         connection.call('driver.pruneContainers', {
           kept: [...kept],

@@ -96,7 +96,10 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.testStorage': () => housekeeping.testStorage(),
     'driver.containerLevel': ({ id }) => housekeeping.containerLevel(id),
     'driver.pruneContainers': ({ kept, services }) => housekeeping.pruneContainers(kept, services),
-    'driver.replicaFiles': ({ service, remove }) => housekeeping.replicaFiles(service, remove),
+    async 'driver.replicaVolumes'({ after, services }) {
+      if (services) await housekeeping.setServices(services);
+      return await housekeeping.replicaVolumes(after);
+    },
     'driver.removeCache': ({ name }) => housekeeping.removeCache(name),
     async 'driver.pullImage'({ pull, content, archiveSha256: sha256, ...image }, abort) {
       const fetch = async () => {

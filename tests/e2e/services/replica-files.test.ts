@@ -1,97 +1,96 @@
-/** Tests that a service without a volume keeps the files that its replicas write. */
+/** Tests that a service keeps the files that its replicas write, and which of them hold it on a node. */
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { writeTree } from '../../../src/core/tasks/testing.ts';
 import { until } from '../../support/until.ts';
-import type { MusterNode } from '../support/muster-node.ts';
-import { useTestBed } from '../support/test-bed.ts';
-
-/** Each start adds a line to two new files and to an input. */
-const script =
-  'mkdir -p lib/state; echo start | tee -a notes.db lib/state/log lib/seed; exec sleep 600';
+import { image } from '../support/compose-suite.ts';
+import { serviceRuntimes, testServiceLife } from '../support/service-life.ts';
 
 describe('the files of a service’s replicas', () => {
-  let node: MusterNode;
-  let project = '';
-
-  useTestBed(async (bed) => {
-    [node] = await bed.cluster(['nas']);
-    project = join(node.machine.directory, 'project');
-    writeTree(project, { 'lib/seed': '', 'lib/code': 'code' });
-  });
-
-  async function deploy(name: string, command: string, ...flags: readonly string[]): Promise<void> {
-    const args = ['deploy', name, '--input', 'lib', ...flags, '--', 'sh', '-c', command];
-    const { exitCode, stderr } = await node.muster(args, { cwd: project });
-    assert.equal(exitCode, 0, stderr);
+  const cluster = testServiceLife(serviceRuntimes, { canReboot: true });
+  const expect = (...args: readonly string[]) => cluster().main.expect(...args);
+  const deploy = (name: string, script: string, ...flags: readonly string[]) =>
+    expect('deploy', name, '--grace', '2s', ...flags, '--', 'sh', '-c', script);
+  const show = async (id: string) =>
+    await (await cluster().main.client()).request('GET /services/:id', { id });
+  const untilRead = (name: string, path: string, text: string) =>
+    until(
+      `${path} of ${name} has the expected text`,
+      async () => (await cluster().main.muster(['exec', name, '--', 'cat', path])).stdout === text,
+    );
+  /** The content of the files with this name in the volumes that earlier replicas have left. */
+  async function leftFiles(name: string, file: string): Promise<string> {
+    const read = ((await show(name)).left_volumes ?? []).map((volume) =>
+      expect(
+        'run',
+        '--volume',
+        `${volume}:/v`,
+        '--',
+        'find',
+        '/v',
+        '-name',
+        file,
+        '-exec',
+        'cat',
+        '{}',
+        '+',
+      ),
+    );
+    return (await Promise.all(read)).join('');
   }
-  const untilStarts = (count: number) =>
-    until(`the files have ${count} lines each`, async () => {
-      const read = 'cat notes.db lib/state/log lib/seed lib/code';
-      const { stdout } = await node.muster(['exec', 'notes', '--', 'sh', '-c', read]);
-      return stdout === `${'start\n'.repeat(3 * count)}code`;
-    });
-  const filesOf = async (id: string) =>
-    await (await node.client()).request('GET /services/:id/files', { id });
-  const untilSets = (count: number) =>
-    until(`${count} sets are kept`, async () => (await filesOf('notes')).length === count);
 
-  test('a replica gets its files back after a crash, a restart and a stop', async () => {
-    await deploy('notes', script);
-    await untilStarts(1);
-    await node.muster(['exec', 'notes', '--', 'sh', '-c', 'kill -9 -1']);
-    await untilStarts(2);
-    await node.expect('services', 'restart', 'notes');
-    await untilStarts(3);
-    await node.expect('services', 'stop', 'notes');
-    await untilSets(1);
-    await node.expect('services', 'start', 'notes');
-    await untilStarts(4);
-    assert.deepEqual(await filesOf('notes'), []);
+  test('the old replica’s data wins, although it is written only when an update stops it', async () => {
+    const script =
+      '[ $V = 1 ] || [ -e db ] || echo empty >db; trap "[ $V = 2 ] || echo saved >db; exit" TERM; sleep 900 & wait';
+    await deploy('late', script, '--env', 'V=1');
+    await deploy('late', script, '--env', 'V=2');
+    await untilRead('late', 'db', 'saved\n');
+    assert.equal(await leftFiles('late', 'db'), 'empty\n');
   });
 
-  test('a replica gets its files back after a reboot', async () => {
-    await node.powerOff();
-    await node.machine.powerOn();
-    await node.up();
-    await untilStarts(5);
+  test('logs, several replicas and a declaration leave a service stateless, and its files are kept', async () => {
+    const cases = [
+      ['logs', 'app.log', 'no_data_yet'],
+      ['pair', 'db', 'stateless', '--replicas=2'],
+      ['declared', 'db', 'stateless', '--stateless'],
+    ] as const;
+    await Promise.all(
+      cases.map(async ([name, file, storage, ...flags]) => {
+        await deploy(name, `echo old >${file}; exec sleep 900`, ...flags);
+        await deploy(name, 'exec sleep 900', ...flags);
+        await until(`the files of ${name} are kept`, async () =>
+          (await leftFiles(name, file)).includes('old'),
+        );
+        assert.equal((await show(name)).storage, storage);
+        await expect('services', 'remove', name, '--yes');
+      }),
+    );
+    const volumes = await expect('volumes', 'list');
+    assert.match(volumes, /declared-files-.*pair-files-/s);
+    assert.doesNotMatch(volumes, /logs-files-/);
   });
 
-  test('an update sets the written files aside, and the printed command copies them to a volume', async () => {
-    await deploy('notes', script, '--env', 'VERSION=2');
-    await untilStarts(1);
-    await untilSets(1);
-    const shown = await node.expect('services', 'show', 'notes');
-    assert.match(shown, /lib\/seed, lib\/state\/log, notes\.db \(.*on nas/);
-    const { stderr } = await node.muster(['df']);
-    assert.match(stderr, /Files of earlier replicas: notes \(/);
-    const [, pack = '', unpack = ''] = /sudo (tar .*) \| muster (.*)/.exec(shown) ?? [];
-    const archive = join(project, 'files.tar');
-    await node.machine.expect('sh', '-c', `${pack} >${archive}`);
-    await node.expect(...unpack.split(' '), archive);
-    const read = ['--volume', 'notes-data:/data', '--', 'cat', '/data/notes.db'];
-    assert.equal((await node.expect('run', ...read)).trim(), 'start\n'.repeat(5).trim());
+  test('an image keeps its whole writable layer across a crash', async () => {
+    const script = 'echo row >>/tmp/rows; [ $(wc -l </tmp/rows) = 2 ] && exec sleep 900';
+    await deploy('layer', script, '--image', image, '--detach');
+    await untilRead('layer', '/tmp/rows', 'row\nrow\n');
   });
 
-  test('a prune deletes the old files, and leaves those of the running replica', async () => {
-    assert.notEqual((await node.muster(['services', 'prune', 'notes'])).exitCode, 0);
-    await node.expect('services', 'prune', 'notes', '--yes');
-    await untilSets(0);
-    await untilStarts(1);
-  });
-
-  test('a replica that wrote nothing leaves nothing, and a removed service leaves no files', async () => {
-    await deploy('plain', 'exec sleep 600');
-    await deploy('plain', 'exec sleep 601');
-    await node.expect('services', 'stop', 'notes');
-    await untilSets(1);
-    assert.deepEqual(await filesOf('plain'), []);
-    const [set] = await filesOf('notes');
-    assert.ok(set);
-    await node.expect('services', 'remove', 'notes', '--yes');
-    await until('the files are gone', () =>
-      node.machine.expect('test', '!', '-e', set.path).then(() => true),
+  test('the files that an earlier build has kept become a volume', async () => {
+    const { main } = cluster();
+    await deploy('old', 'exec sleep 900', '--on', 'main');
+    const taskId = (await show('old')).tasks?.[0]?.id;
+    const attempts = `${main.home}/attempts`;
+    const manifest = await main.machine.expect(
+      'cat',
+      `${attempts}/active/${taskId}.1/placed-files.json`,
+    );
+    await main.kill();
+    const set = `${attempts}/services/${JSON.parse(manifest).service}/0123456789abcdef.01767225600000`;
+    await main.machine.expect('sh', '-c', 'mkdir -p "$0"; echo earlier >"$0/notes.db"', set);
+    await main.up();
+    await until(
+      'the files are in a volume',
+      async () => (await leftFiles('old', 'notes.db')) === 'earlier\n',
     );
   });
 });

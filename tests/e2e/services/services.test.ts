@@ -157,7 +157,7 @@ describe('services', () => {
       rolledBack.previous_versions?.map(({ version }) => version),
       [2],
     );
-    await controller.expect('services', 'remove', 'asked', '--yes');
+    await controller.expect('services', 'remove', 'asked', '--yes', '--accept-loss');
   });
 
   test('with --replicas each, a drained node loses its replica and regains it when undrained', async () => {

@@ -27,7 +27,7 @@ import { type Static, Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { specForReplicaNumber } from '../../services/model/service.ts';
-import { isCopied } from '../../volumes/model/application.ts';
+import { dataMountPoint, isCopied } from '../../volumes/model/application.ts';
 import { parseJson } from '../../volumes/model/parse-json.ts';
 
 const Text = Type.String({ maxLength: 4096 });
@@ -307,6 +307,8 @@ export function targetOf(
     const declared = specs.find(({ name }) => name === service);
     if (declared === undefined) continue;
     const spec = specForReplicaNumber(declared, replica + 1);
+    if (mountPoint === dataMountPoint && spec.data_volume)
+      return { part, service, volume: spec.data_volume };
     const volume = volumesOf(spec).find((it) => it.target === mountPoint);
     if (volume && (volume.subpath ?? '') === subpath) return { part, service, volume: volume.name };
     const mount = hostMountsOf(spec).find((it) => it.target === mountPoint && isCopied(it));

@@ -1,5 +1,6 @@
 /** Saves projects and services for backups, and deploys them again. See `Definitions`. */
 
+import { hash } from 'node:crypto';
 import {
   allowFlags,
   describeItem,
@@ -7,6 +8,10 @@ import {
   unapproved,
 } from '../../../domain/changes/allow.ts';
 import { parseImageName, withDigest } from '../../../domain/runtimes/image-reference.ts';
+import {
+  replicaVolumePrefix,
+  replicaVolumeSuffixLength,
+} from '../../../domain/tasks/replica-files.ts';
 import { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -29,7 +34,7 @@ import { definitionOf } from '../../services/controller/operations.ts';
 import { changedSettings, changesImage } from '../../services/model/changes.ts';
 import { locatedSpec } from '../../services/model/data-location.ts';
 import { dataNodeOf, type ServiceRecord } from '../../services/model/service.ts';
-import type { ApplicationRef } from '../../volumes/model/application.ts';
+import { type ApplicationRef, dataMountPoint } from '../../volumes/model/application.ts';
 import { SavedProject } from '../api.ts';
 import { type AccessContext, outsideAccessOf } from '../model/access.ts';
 import { type GatewayNames, newGatewayNamesOf } from '../model/translate/gateway.ts';
@@ -278,10 +283,19 @@ export async function changedImages(
 
 const nodeNameOf = ({ queue }: ProjectDeps, id: string) => queue.dispatcher.node(id)?.name ?? id;
 
+/** The name is the same each time that a restore is planned, but never that of an existing volume. */
+function newDataVolume({ volumes }: ProjectDeps, { name: service, ownerId }: ServiceRecord) {
+  for (let count = 0; ; count++) {
+    const suffix = hash('sha256', `${ownerId} ${count}`).slice(0, replicaVolumeSuffixLength);
+    const name = replicaVolumePrefix(service, 'data') + suffix;
+    if (volumes.find(name) === undefined) return { name };
+  }
+}
+
 async function planService(
   deps: ProjectDeps,
   caller: AuthenticatedCaller,
-  { definition, secrets: values, node: formerNode }: Manifest,
+  { definition, secrets: values, node: formerNode, parts }: Manifest,
   terms: RestoreTerms,
 ): Promise<PlannedDefinition> {
   const { services, secrets, operations } = deps;
@@ -319,6 +333,7 @@ async function planService(
     allow: [...terms.allow, ...overrides],
     restoredImage: recordedImage(definition.images, spec)?.image ?? undefined,
   };
+  const hasData = parts.some(({ mounts }) => mounts.some((it) => it.target === dataMountPoint));
   const finish = await operations.validation.prepare(request, caller);
   const prepared = () => {
     const {
@@ -332,7 +347,12 @@ async function planService(
       });
     const dataNode = dataNodeOf(service, nodeId);
     const location = service.location?.nodeId === nodeId ? service.location : undefined;
-    return { service: { ...service, location, ...(dataNode && { dataNode }) }, related };
+    const dataVolume = service.dataVolume ?? (hasData && newDataVolume(deps, service));
+    const data = {
+      ...(dataNode && { dataNode }),
+      ...(dataVolume && { dataVolume, isStateless: false }),
+    };
+    return { service: { ...service, location, ...data }, related };
   };
   return {
     specs: [locatedSpec(prepared().service)],

@@ -68,7 +68,7 @@ export function mergeState(
     for (const service of [old, next]) if (service) serviceIds.add(service.id);
     if (old && !next && !claimsOf(old).some((it) => claimed.has(it)))
       documents.set(key, { ...old, isStopped: true });
-    else if (next && !next.isProven && hasLocalData(next.spec))
+    else if (next && !next.isProven && (next.dataVolume || hasLocalData(next.spec)))
       documents.set(key, { ...next, recoveredGeneration: next.generation });
     else if (newer.documents.has(key) || !keptCollections.some((it) => key.startsWith(`${it}/`)))
       documents.set(key, newer.documents.get(key));
@@ -98,8 +98,9 @@ export function outlineOf(state: ServiceState): Outline {
   for (const key of state.documents.keys()) {
     const service = serviceAt(state, key);
     if (service === undefined) continue;
-    const { id, generation, spec, dataNode } = service;
-    const nodes = new Set(mountedVolumesOf(spec).map((name) => nodeOf(`volumes/${name}`)));
+    const { id, generation, spec, dataNode, dataVolume } = service;
+    const volumes = [...mountedVolumesOf(spec), ...(dataVolume ? [dataVolume.name] : [])];
+    const nodes = new Set(volumes.map((name) => nodeOf(`volumes/${name}`)));
     outline[key] = [id, generation, dataNode?.nodeId, ...nodes].join();
   }
   return outline;

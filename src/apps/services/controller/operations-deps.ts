@@ -14,6 +14,7 @@ import type { Gateways } from '../../gateway/controller/reports.ts';
 import type { GatewayStatuses } from '../../gateway/controller/statuses.ts';
 import type { ServiceView } from '../api.ts';
 import type { GrantedAccess } from '../grants/controller.ts';
+import type { ServiceRecord } from '../model/service.ts';
 import type { ServiceImagesDeps } from './images.ts';
 import type { Services } from './services.ts';
 import type { TaskCreators } from './spec-references.ts';
@@ -34,7 +35,7 @@ export interface ServiceOperationsDeps
   readonly hosts: ServiceHosts;
   readonly acme: Pick<AcmeCertificates, 'problemOf'>;
   readonly services: Services;
-  readonly volumes: Pick<ServiceVolumes, 'all' | 'find' | 'findUsed' | 'assign'>;
+  readonly volumes: Pick<ServiceVolumes, 'all' | 'find' | 'findUsed' | 'assign' | 'stepsToDiscard'>;
   readonly admission: Admission;
   readonly granted: GrantedAccess;
   readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
@@ -42,6 +43,10 @@ export interface ServiceOperationsDeps
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
   isVolumeEmpty(volume: ServiceVolume): Promise<boolean>;
+  /** Whether nothing but this service refers to the volume, and no operation or replication covers it. */
+  isOnlyUser(service: ServiceRecord, volume: string): boolean;
+  /** Deletes the files of discarded volumes now. */
+  clearDiscarded(): void;
   /** Describes the operation on its data that keeps a service stopped. */
   holdOn(service: string): string | undefined;
   updates(): ServiceUpdates;

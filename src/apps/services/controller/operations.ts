@@ -5,7 +5,7 @@ import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts
 import { checkPlan, type PlanConsent } from '../../../domain/changes/plan.ts';
 import { withoutControllerFields } from '../../../domain/tasks/spec.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
-import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
+import { isoTimeOrNull } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
@@ -13,6 +13,7 @@ import { settingsOtherThan } from '../../gateway/model/settings.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import { withoutRevokedVersions } from '../grants/controller.ts';
 import { changesImage } from '../model/changes.ts';
+import { withoutData } from '../model/data-volume.ts';
 import { gatewayPortsOf } from '../model/published-ports.ts';
 import { type Replica, replicasOf } from '../model/replicas.ts';
 import {
@@ -26,7 +27,7 @@ import { checkVolumeProjects } from '../projects/controller.ts';
 import { debugSpec } from '../projects/model/one-off.ts';
 import { ServiceImages } from './images.ts';
 import type { ServiceOperationsDeps } from './operations-deps.ts';
-import { requestReplicaFiles } from './replica-files.ts';
+import { leftVolumesOf, removalOf, removeService } from './removal.ts';
 import { ServiceValidation, scaled } from './validation.ts';
 import { ServiceViews } from './views.ts';
 
@@ -80,7 +81,9 @@ export class ServiceOperations {
         command: version.spec.command,
         ready_at: isoTimeOrNull(version.provenAt ?? null),
       }));
-      return this.views.visible(caller, service, { spec, previous_versions: versions });
+      const left = leftVolumesOf(this.#deps, service).map(({ name }) => name);
+      const details = { spec, previous_versions: versions, left_volumes: left };
+      return this.views.visible(caller, service, details);
     },
     debug: ({ id }, { caller }) => {
       const { access, services, queue } = this.#deps;
@@ -135,30 +138,18 @@ export class ServiceOperations {
       this.#apply('update', request, call, async () =>
         this.#changeOf(call, await this.validation.prepareUpdate(request, call.caller)),
       ),
-    scale: async ({ id, replicas, each_node: isEach, ...consent }, { caller, commit }) =>
-      await this.#save(
-        this.validation.withStorageChecked(
-          scaled(this.validation.findOperable(caller, id), replicas, isEach),
-          consent,
-        ),
-        {
-          caller,
-          commit,
-        },
-      ),
-    restart: async ({ id }, { caller, commit }) => {
-      const files = await requestReplicaFiles(
-        this.#deps,
-        this.validation.findOperable(caller, id),
-        'restart',
-      );
-      const service = this.validation.findOperable(caller, id);
-      const next = withNewVersion(service, service.spec, service.image ?? null);
-      const inPlace = files.some((it) => it.is_writing) && { inPlaceGeneration: next.generation };
-      return await this.#save({ ...next, ...inPlace }, { caller, commit });
+    scale: async ({ id, replicas, each_node: isEach, ...consent }, call) => {
+      const service = this.#findForOperation(call.caller, id, consent.stateless !== undefined);
+      const next = this.validation.withStorageChecked(scaled(service, replicas, isEach), consent);
+      return await this.#save(next, call);
     },
-    files: ({ id }, { caller }) => this.#replicaFiles(caller, id, 'show'),
-    removeFiles: ({ id }, { caller }) => this.#replicaFiles(caller, id, 'remove'),
+    restart: async ({ id, without_data: isWithoutData = false }, call) => {
+      const service = this.#findForOperation(call.caller, id, isWithoutData);
+      const next = isWithoutData
+        ? withoutData(service)
+        : withNewVersion(service, service.spec, service.image ?? null);
+      return await this.#save(next, call);
+    },
     // The image is admitted and looked up as for a deployment, which is then not stored.
     pull: async ({ image, service: id }, { caller, commit }) => {
       const draft = { name: `pull-${randomUUID().slice(0, 8)}`, spec: { image, command: [] } };
@@ -194,20 +185,25 @@ export class ServiceOperations {
         { caller, commit },
       );
     },
-    remove: async ({ id }, { caller, commit }) => {
+    removal: ({ id }, { caller }) =>
+      removalOf(this.#deps, this.validation.findAuthorised(caller, id)),
+    remove: async ({ id, ...acceptance }, { caller, commit }) => {
       const service = this.validation.findAuthorised(caller, id);
-      const { services } = this.#deps;
-      await services.remove(service, commit);
+      await removeService(this.#deps, service, acceptance, commit);
       return this.views.view({ ...service, isStopped: true, isAsleep: false });
     },
   };
 
-  async #replicaFiles(caller: AuthenticatedCaller, name: string, purpose: 'show' | 'remove') {
-    const service = this.validation.findAuthorised(caller, name);
-    return (await requestReplicaFiles(this.#deps, service, purpose))
-      .flatMap(({ node, sets }) => sets.map((set) => ({ node, ...set })))
-      .toSorted((a, b) => b.kept_at_ms - a.kept_at_ms)
-      .map(({ kept_at_ms: keptAt, ...set }) => ({ ...set, kept_at: isoTime(keptAt) }));
+  /** A grantee may operate a service, but not separate it from its data. */
+  #findForOperation(
+    caller: AuthenticatedCaller,
+    name: string,
+    affectsData: boolean,
+  ): ServiceRecord {
+    const { validation } = this;
+    return affectsData
+      ? validation.findAuthorised(caller, name)
+      : validation.findOperable(caller, name);
   }
 
   /**
@@ -306,6 +302,7 @@ export function definitionOf(service: ServiceRecord) {
     name: service.name,
     ...(service.isEach ? { each_node: true } : { replicas: service.replicas }),
     ...(service.isStopped && { stopped: true }),
+    ...(service.isStateless && { stateless: true }),
     ...(service.hasPerReplicaVolumes && { per_replica_volumes: true }),
     ...settingsOtherThan(gatewaySettingsOf(service)),
     spec,

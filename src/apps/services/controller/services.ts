@@ -6,6 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { QueueSlotBudget } from '../../../core/scheduler/active-tasks.ts';
 import type { Batch } from '../../../core/scheduler/outbox.ts';
+import { trustNeedOf } from '../../../core/scheduler/placement/trust.ts';
 import type { ServiceVacancies } from '../../../core/scheduler/vacancies.ts';
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import type {
@@ -15,6 +16,7 @@ import type {
 } from '../../../core/tasks/controller/reconciler.ts';
 import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
 import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
+import type { KnownService } from '../../../domain/tasks/replica-files.ts';
 import { blobsOf, hostMountsOf, mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../../domain/tasks/timing.ts';
 import { toHex } from '../../../lib/bytes.ts';
@@ -38,6 +40,7 @@ import {
 } from '../model/changes.ts';
 import { withCreatedPaths } from '../model/created-paths.ts';
 import { type DataLocation, movedPathFor } from '../model/data-location.ts';
+import { mayHoldData } from '../model/data-volume.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
 import { type KeptImage, keptImagesOf } from '../model/kept-images.ts';
 import { PlacedLinks } from '../model/placed-links.ts';
@@ -105,7 +108,7 @@ export interface ServicesDeps {
   addressOf(nodeId: string): string | undefined;
   /** Sends the routing table to these nodes, or to all. Called whenever the table changes. */
   publishRoutes(nodeIds?: readonly string[]): void;
-  /** Called whenever the result of `keptOn` changes. */
+  /** Called whenever the result of `keptOn` or `knownOn` changes. */
   publishKept?(): void;
   /** Whether the owner is below the quota of volumes. */
   mayCreateVolumes(owner: string): boolean;
@@ -145,6 +148,8 @@ export class Services implements Reconciler {
     | readonly (Omit<KeptFiles, 'services'> & {
         readonly id: string;
         readonly nodeId: string | null;
+        readonly known: KnownService;
+        readonly needsTrust: boolean;
       })[]
     | null = null;
   readonly pulls = new PulledImages();
@@ -364,9 +369,18 @@ export class Services implements Reconciler {
     return [...steps, ...this.pulls.stepsToSettle(services, (name) => this.find(name))];
   }
 
-  async remove(service: ServiceRecord, commit: AuditedCommit): Promise<void> {
+  /** @param related Further changes to store in the same transaction. */
+  async remove(
+    service: ServiceRecord,
+    commit: AuditedCommit,
+    related: readonly Step[] = [],
+  ): Promise<void> {
     const history = this.#historySteps([], [service], commit.actor);
-    await commit.commit(this.#deps.store, [], [this.#services.delete(service.name), ...history]);
+    await commit.commit(
+      this.#deps.store,
+      [],
+      [this.#services.delete(service.name), ...related, ...history],
+    );
     this.#scheduleReconcile(service);
   }
 
@@ -378,7 +392,10 @@ export class Services implements Reconciler {
     const projects = this.projects.filter(({ name }) =>
       services.some(({ project, member }) => project?.name === name && member?.isColocated),
     );
-    const moved = services.map((service): ServiceRecord => {
+    const moved = services.map((stored): ServiceRecord => {
+      // A sleeping origin of the data volume would wake without its files.
+      const { sleepers: _sleepers, ...awake } = stored;
+      const service = stored.dataVolume ? awake : stored;
       const mounts = [service, ...service.earlier].flatMap(({ spec }) => hostMountsOf(spec));
       const own = movedPaths.filter((it) =>
         mounts.some(({ source }) => movedPathFor(source, [it])),
@@ -577,7 +594,7 @@ export class Services implements Reconciler {
       homeId:
         homeNodeOf(service, project?.nodeId ?? null) ??
         service.dataNode?.nodeId ??
-        tasks.nodeOfVolume(mountedVolumesOf(service.spec)[0] ?? ''),
+        tasks.nodeOfVolume(service.dataVolume?.name ?? mountedVolumesOf(service.spec)[0] ?? ''),
     });
     this.#footprints.set(service.id, footprint);
     return vacancies;
@@ -648,10 +665,17 @@ export class Services implements Reconciler {
     );
   }
 
+  /** The services that may run on a node. Undefined until the first reconciliation. */
+  knownOn({ isUntrusted }: { readonly isUntrusted?: boolean }): KnownService[] | undefined {
+    return this.#kept?.flatMap(({ known, needsTrust }) => (isUntrusted && needsTrust ? [] : known));
+  }
+
   #publishKept(tasks: DispatcherView): void {
     const kept = this.all.map((service) => ({
       id: service.id,
       nodeId: homeNodeOf(service, this.findProject(service.project?.name)?.nodeId ?? null),
+      known: { id: service.id, name: service.name, may_hold_data: mayHoldData(service) },
+      needsTrust: trustNeedOf(service.spec) !== null,
       containers: keptContainersOf(service),
       images: keptImagesOf(service, tasks.accountOf(service.owner)),
     }));

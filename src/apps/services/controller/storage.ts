@@ -14,6 +14,7 @@ export interface ServiceVolume extends Owned {
   readonly project?: ComposeProject;
   readonly movedPath?: MovedPath | undefined;
   readonly setAsideFrom?: string;
+  readonly writtenBy?: { readonly serviceId: string; readonly hasData: boolean };
 }
 
 /** Implemented and documented by `Volumes`. */
@@ -22,6 +23,7 @@ export interface ServiceVolumes {
   find(name: string): ServiceVolume | undefined;
   findUsed(name: string): ServiceVolume | undefined;
   assign(names: readonly string[], project: ComposeProject | undefined): readonly Step[];
+  stepsToDiscard(volume: ServiceVolume): readonly Step[];
   replicaRule(service: ServiceRecord, all: readonly ServiceRecord[]): 'held' | 'leased' | undefined;
 }
 

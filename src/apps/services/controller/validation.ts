@@ -39,6 +39,7 @@ import {
   type MovedPath,
   movedPathFor,
 } from '../model/data-location.ts';
+import { withStatelessness } from '../model/data-volume.ts';
 import { inheritImageVolumes } from '../model/image-volumes.ts';
 import { checkProjectAddress } from '../model/project-routes.ts';
 import {
@@ -292,7 +293,11 @@ export class ServiceValidation {
     const isLast = version === undefined || version === last?.generation;
     if (!known.isProven && last !== undefined && isLast) {
       return () =>
-        rolledBack(known, `rolled back by ${displayName(caller.principal.actor)}`, clock.wallNow());
+        rolledBack(
+          this.findAuthorised(caller, id),
+          `rolled back by ${displayName(caller.principal.actor)}`,
+          clock.wallNow(),
+        );
     }
     const { spec, image = null } = versionOf(known, version);
     // Validate the old version again, because its input files or secrets may have been deleted.
@@ -532,7 +537,10 @@ export class ServiceValidation {
   /** Applies the storage options of a request. Throws if the service would lose storage without consent. */
   withStorageChecked(
     service: ServiceRecord,
-    request: Pick<DeployRequest, 'allow' | 'per_replica_volumes' | 'confirmed_losses' | 'isPlan'>,
+    request: Pick<
+      DeployRequest,
+      'allow' | 'per_replica_volumes' | 'stateless' | 'confirmed_losses' | 'isPlan'
+    >,
     emptyVolumes: readonly string[] = [],
   ): ServiceRecord {
     const { services, volumes } = this.#deps;
@@ -549,7 +557,8 @@ export class ServiceValidation {
           volumes.findUsed(name) !== undefined && ![...emptyVolumes, ...confirmed].includes(name),
       );
     const { per_replica_volumes: hasPerReplicaVolumes } = request;
-    return hasPerReplicaVolumes === undefined ? service : { ...service, hasPerReplicaVolumes };
+    const next = withStatelessness(service, request.stateless);
+    return hasPerReplicaVolumes === undefined ? next : { ...next, hasPerReplicaVolumes };
   }
 
   /** The checks that every change to a service must pass. */

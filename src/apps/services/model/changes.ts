@@ -17,6 +17,7 @@ function comparable(service: ServiceRecord, hasDigest: boolean): object {
     replicas: service.isEach ? 'each node' : service.replicas,
     stopped: service.isStopped || undefined,
     per_replica_volumes: service.hasPerReplicaVolumes ? true : undefined,
+    stateless: service.isStateless ? true : undefined,
     project: service.project?.name,
     auth: auth && describeAccess(auth),
     sticky: sticky || undefined,
@@ -81,6 +82,9 @@ export function serviceLosses(
   if (stored === undefined) return [];
   return [
     ...specLosses(stored.name, stored.spec, next.spec, allowsStorageChange),
+    ...(stored.dataVolume && !next.dataVolume
+      ? [`the use of the data in the volume ${stored.dataVolume.name}, which is not deleted`]
+      : []),
     ...(stored.gateway?.auth && !next.gateway?.auth ? [signInLoss(stored)] : []),
   ];
 }

@@ -33,14 +33,17 @@ export const movedPathFor = (
   movedPaths: readonly MovedPath[],
 ): MovedPath | undefined => movedPaths.find((it) => isInside(source, it.source));
 
-/** The spec with which a replica runs at the location. */
+/** The spec with which a replica runs at the location, and with the service's data volume. */
 export function locatedSpec({
-  spec,
+  spec: declared,
   location,
+  dataVolume,
 }: {
   readonly spec: TaskSpec;
   readonly location?: DataLocation | undefined;
+  readonly dataVolume?: { readonly name: string };
 }): TaskSpec {
+  const spec = dataVolume ? { ...declared, data_volume: dataVolume.name } : declared;
   if (location === undefined) return spec;
   const { mounts: _mounts, ...rest } = spec;
   const mounts: HostMount[] = [];

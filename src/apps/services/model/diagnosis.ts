@@ -29,6 +29,7 @@ import {
   type ServiceHealth,
   unhealthy,
   unschedulable,
+  withDataRemedy,
 } from './problems.ts';
 import { gatewayPortsOf } from './published-ports.ts';
 import {
@@ -189,21 +190,25 @@ function exitProblems({ name, exits = [] }: ServiceRecord): Problem[] {
 
 /** Why a replica of the current version is not ready, unless that is part of a normal start. */
 function startProblems(
-  { name, owner }: ServiceRecord,
+  { name, owner, dataVolume }: ServiceRecord,
   replica: Replica,
   all: readonly Replica[],
   tasks: DispatcherView,
 ): Problem[] {
   if (replica.isReady) return [];
   const failing = isFailing(replica) ? [failureOf(name, replica)] : [];
-  const node = tasks.node(replica.slot);
+  const node = tasks.node(dataVolume ? tasks.nodeOfVolume(dataVolume.name) : replica.slot);
+  const withRemedy = (problem: Problem) => (dataVolume ? withDataRemedy(problem, name) : problem);
   const isQueued = replica.state === 'queued';
   const isUnplaceable = isQueued && openNodesFor(replica.spec, owner, tasks).length === 0;
   if (node && (replica.isUnreachable || (isUnplaceable && !node.online && !node.removed)))
-    return [...failing, nodeOffline(node, node.contact.stopsAttempts)];
+    return [...failing, withRemedy(nodeOffline(node, node.contact.stopsAttempts))];
   const isLate = replica.stateMs >= queuedMsMax && !all.some(({ isStopping }) => isStopping);
   if (isUnplaceable || (isQueued && isLate))
-    return [...failing, unschedulable(replica.taskId, replica.reason ?? 'the replica is queued')];
+    return [
+      ...failing,
+      withRemedy(unschedulable(replica.taskId, replica.reason ?? 'the replica is queued')),
+    ];
   return failing;
 }
 

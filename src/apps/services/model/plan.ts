@@ -2,7 +2,8 @@
  * The service planner: computes the next record of one service, and the replicas to start and stop.
  *
  * A plan applies these steps in order: record exits, wait for replica reports, add image volumes, sleep or
- * wake, roll back, and then converge on the desired replicas in the order that a Compose project requires.
+ * wake, roll back, stop a replica that lacks the service's data, and then converge on the desired replicas in
+ * the order that a Compose project requires.
  * After a step that changes the record, the service is planned again from the new record.
  *
  * Invariant: the plan's record, starts and stops are consistent only if they are stored in one commit.
@@ -22,6 +23,7 @@ import {
   needs,
   unmetDependency,
 } from '../projects/model/coordination.ts';
+import { hasDataOf } from './data-volume.ts';
 import { decideSleep } from './idle-timeout.ts';
 import { addImageVolumes } from './image-volumes.ts';
 import { notRebalancing, type Rebalancing, rebalance } from './rebalancer.ts';
@@ -133,7 +135,7 @@ function planVersion(state: PlannerInput): ServicePlan {
     const old = rolledBack(service, steps.failure, at.wallMs, failedReplicaOf(service, replicas));
     return planVersion({ ...next, service: old });
   }
-  const plan = planReplicas(next, steps);
+  const plan = planDataVolume(next) ?? planReplicas(next, steps);
   return { ...plan, dueAtMs: Math.min(plan.dueAtMs, at.nowMs + checkAfterMs) };
 }
 
@@ -166,6 +168,25 @@ function planImageVolumes(state: PlannerInput): ServicePlan | null {
   return null;
 }
 
+/** Stops the replicas of the current version that would run without the service's data. */
+function planDataVolume({
+  at,
+  service,
+  replicas,
+  memory,
+  nodes,
+}: PlannerInput): ServicePlan | null {
+  const { dataVolume, generation } = service;
+  if (dataVolume === undefined) return null;
+  const reason = `replaced by a replica with the data in the volume ${dataVolume.name}`;
+  const stop = replicas
+    .filter((one) => one.generation === generation && !one.isStopping)
+    .flatMap((one) =>
+      hasDataOf(service, one, nodes.ofData?.()) ? [] : { taskId: one.taskId, reason },
+    );
+  return stop.length === 0 ? null : { service, memory, start: [], stop, dueAtMs: at.nowMs };
+}
+
 /** The changes that would bring the replicas to the desired state, apart from the order in a project. */
 interface ReplicaSteps {
   /** The slot (see `ReplicaState.slot`) of each replica to start. Null if replicas are interchangeable. */
@@ -184,11 +205,15 @@ function stepsOf(state: PlannerInput): ReplicaSteps {
   const hasVolumes = writtenVolumesOf(spec).length > 0;
   // The only writer of a shared directory must stop before its replacement starts.
   const isWriter = hostMountsOf(spec).some(({ writable }) => writable);
+  // An older replica can keep serving until the one that has written the first data is ready.
+  const isOriginNew = replicas.some(
+    (one) => one.taskId === service.dataVolume?.originId && one.generation === generation,
+  );
   const desired = {
     generation,
     replicas: wantedCountOf(service),
     isUpdating: !isProven && earlier.length > 0 && mayRollBack(service, replicas),
-    isInPlace: !isProven && !hasVolumes && service.inPlaceGeneration === generation,
+    isInPlace: service.dataVolume !== undefined && !isOriginNew,
     isExclusive:
       hasVolumes ||
       spec.project_network?.addresses?.[0] !== undefined ||

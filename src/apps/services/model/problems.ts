@@ -138,6 +138,16 @@ export function nodeOffline(
   };
 }
 
+/** Adds the way to start a service without the data that is on an unavailable node. */
+export function withDataRemedy(problem: Problem, service: string): Problem {
+  const escape = `to start it without its data, run: muster services restart ${service} --without-data`;
+  return {
+    ...problem,
+    summary: `${problem.summary}, and it waits for its data; ${escape}`,
+    remedy: `${problem.remedy}; ${escape}`,
+  };
+}
+
 export function unschedulable(taskId: string, message: string): Problem {
   return {
     code: 'unschedulable',

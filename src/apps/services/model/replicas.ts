@@ -69,6 +69,8 @@ export interface ServiceNodes {
   /** The ids of the nodes that are offline and may return. */
   offline(): readonly string[];
   spreadTargets(spec: TaskSpec): SpreadTargets;
+  /** The id of the node that has the service's data volume. */
+  ofData?(): string | undefined;
   readonly shortageAfter: DispatcherView['shortageAfter'];
 }
 
@@ -86,13 +88,15 @@ export function observeService(
   tasks: DispatcherView,
   at: Moment,
 ): ObservedService {
-  const replicas = replicasOf(tasks, service.id, at);
+  const replicas = replicasOf(tasks, service.id, at).map((replica) =>
+    service.dataVolume ? { ...replica, needsSubstitute: false } : replica,
+  );
   const home = homeNodeOf(service, projectNodeId);
   if (home === null) {
     // A drain would only stop a replica whose data is on the node. The owner of a machine can still do that.
     const stays = ({ spec, nodeId }: Replica) =>
       !service.isEach &&
-      (service.dataNode !== undefined ||
+      ((service.dataNode ?? service.dataVolume) !== undefined ||
         spec.host_access !== undefined ||
         mountedVolumesOf(spec).length > 0) &&
       tasks.node(nodeId)?.closedReason === null;
@@ -259,8 +263,10 @@ export function openNodesFor(spec: TaskSpec, owner: string, tasks: DispatcherVie
 }
 
 /** Answers the planner's queries about nodes from the dispatcher's live state. */
-export function serviceNodes({ id, owner }: ServiceRecord, tasks: DispatcherView): ServiceNodes {
+export function serviceNodes(service: ServiceRecord, tasks: DispatcherView): ServiceNodes {
+  const { id, owner, dataVolume } = service;
   return {
+    ofData: () => dataVolume && tasks.nodeOfVolume(dataVolume.name),
     openFor: (spec) => openNodesFor(spec, owner, tasks).map((node) => node.id),
     offline: () =>
       [...tasks.nodes()].flatMap((node) => (node.online || node.removed ? [] : node.id)),

@@ -116,8 +116,16 @@ export interface ServiceRecord extends ServiceVersion, Owned {
   readonly isAsleep?: boolean;
   /** The replicas that ran when the service last went to sleep. See `sleepersOf`. */
   readonly sleepers?: Sleepers;
-  /** The version whose replicas start only after their predecessors have stopped, to get their files. */
-  readonly inPlaceGeneration?: number;
+  /** Set once the only replica has written data. See data-volume.ts. */
+  readonly dataVolume?: {
+    readonly name: string;
+    /** The replica that has written the first data. Absent after a restore. */
+    readonly originId?: string;
+    /** The older replicas that were still running then. */
+    readonly olderIds?: readonly string[];
+  };
+  /** The owner has declared that the files which the replicas write are not data. */
+  readonly isStateless?: boolean;
   /** Whether this version is stable: all of its replicas have been ready at the same time. */
   readonly isProven: boolean;
   /**
@@ -160,10 +168,12 @@ export function replicaSpec(service: ServiceRecord): TaskSpec {
     : spec;
   const isolated = lacksIsolation(service, fenced) ? { ...fenced, host_network: false } : fenced;
   const containerId = containerIdOf(service);
+  const layerId = layerIdOf(service);
   return {
     ...isolated,
     ...(image && { image }),
     ...(containerId && { container_id: containerId }),
+    ...(layerId && { layer_id: layerId }),
   };
 }
 
@@ -183,10 +193,18 @@ export function containerIdOf(
   return `${service.id}-${containerGenerationOf(version)}`;
 }
 
+/** Like `containerIdOf`, for any other service with an image. Each version has its own. */
+function layerIdOf(service: ServiceRecord, version: ServiceVersion = service): string | undefined {
+  if (version.spec.image === undefined || containerIdOf(service, version)) return undefined;
+  return `${service.id}-${version.generation}`;
+}
+
 /** The current containers, and those to which an update may still roll back. */
 export function keptContainersOf(service: ServiceRecord): string[] {
   const versions = [service, ...service.earlier.slice(0, service.isProven ? 0 : 1)];
-  return versions.flatMap((version) => containerIdOf(service, version) ?? []);
+  return versions.flatMap(
+    (version) => containerIdOf(service, version) ?? layerIdOf(service, version) ?? [],
+  );
 }
 
 /**

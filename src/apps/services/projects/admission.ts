@@ -14,10 +14,10 @@ interface NetworkStepDeps extends SpecUsersDeps {
   readonly identities: Pick<Identities, 'lastingRoleOf'>;
 }
 
-/** Only the planner may set the id, which gives access to the files of a service's container. */
+/** Only the planner may set these fields, which give access to the files of a service. */
 export function withoutContainerId(spec: TaskSpec): TaskSpec {
-  const { container_id: id, ...rest } = spec;
-  return id === undefined ? spec : rest;
+  const { container_id: id, layer_id: layerId, data_volume: volume, ...rest } = spec;
+  return (id ?? layerId ?? volume) === undefined ? spec : rest;
 }
 
 export function checkProjectNetwork(deps: NetworkStepDeps): CheckStep {

@@ -1,6 +1,7 @@
 /** Lists what the cluster would lose with a node. */
 
 import { type Dependant, dependantsOf } from '../../../platform/removals/controller.ts';
+import { locatedSpec } from '../../services/model/data-location.ts';
 import { type ApplicationRef, hasLocalData, ownDataOf } from '../model/application.ts';
 import { type BackupHooks } from './backup-hooks.ts';
 import type { MoveDeps } from './moves.ts';
@@ -21,13 +22,14 @@ export function holdingsOf(deps: Deps, nodeId: string): readonly Dependant[] {
     );
   const refs = [
     ...services.all
-      .filter(({ spec }) => hasLocalData(spec))
+      .filter((service) => hasLocalData(locatedSpec(service)))
       .map(
         ({ name, project }): ApplicationRef =>
           project ? { kind: 'project', name: project.name } : { kind: 'service', name },
       ),
     ...volumes.all
-      .filter((it) => it.nodeId === nodeId)
+      // The caches and logs of stateless replicas are no reason to keep a node.
+      .filter((it) => it.nodeId === nodeId && it.writtenBy?.hasData !== false)
       .map(({ name }): ApplicationRef => ({ kind: 'volume', name })),
   ];
   // Each deployment uploads these again.

@@ -3,6 +3,7 @@ import { errorText, MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
+import type { ServiceRecord } from '../../services/model/service.ts';
 import type { DataOperationView } from '../api.ts';
 import type { VolumeRecord } from '../controller.ts';
 import type { MoveDeps } from './moves.ts';
@@ -90,6 +91,20 @@ export class Removals {
       details: problems.join('; '),
       suggestion: 'see muster volumes list, and run muster volumes remove NAME',
     });
+  }
+
+  /** See `ServiceOperationsDeps`. */
+  isOnlyUser(service: ServiceRecord, name: string): boolean {
+    const { volumes, queue, operations, applications } = this.#deps;
+    const users = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
+    return (
+      users.every(({ id }) => id === service.name) &&
+      volumes.locations.lockOf(name) === undefined &&
+      !operations.running.some((it) => it.volumes.includes(name)) &&
+      !applications
+        .replicationsOf({ services: [], volumes: [name], paths: [] })
+        .some(({ ref }) => ref.kind === 'volume')
+    );
   }
 
   /** Throws CONFLICT while anything refers to the volume. */

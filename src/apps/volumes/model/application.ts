@@ -71,9 +71,9 @@ export function applicationOf(
     found = all.filter(belongs)
   ) {
     services = found;
-    for (const { spec, location, project } of found) {
-      for (const volume of mountedVolumesOf(locatedSpec({ spec, location }))) volumes.add(volume);
-      if (project) projects.add(project.name);
+    for (const service of found) {
+      for (const volume of mountedVolumesOf(locatedSpec(service))) volumes.add(volume);
+      if (service.project) projects.add(service.project.name);
     }
   }
   return withPaths(services, [...volumes]);
@@ -132,7 +132,8 @@ export function stopOrder(
 }
 
 /** The spec without the storage that a copy provides. */
-export function withoutLocalData({ volumes: _volumes, mounts, ...spec }: TaskSpec): TaskSpec {
+export function withoutLocalData(all: TaskSpec): TaskSpec {
+  const { volumes: _volumes, data_volume: _dataVolume, mounts, ...spec } = all;
   const kept = hostMountsOf({ ...(mounts && { mounts }) }).filter((mount) => !isCopied(mount));
   return { ...spec, ...(kept.length > 0 && { mounts: kept }) };
 }
@@ -141,19 +142,23 @@ export function withoutLocalData({ volumes: _volumes, mounts, ...spec }: TaskSpe
 export const partNameOf = ({ source, project }: HostMount, ref: ApplicationRef): string =>
   pathVolumeName(project && project !== noProject ? project : ref.name, source);
 
+/** Stands for the mount point of a service's data volume, which is its working directory. */
+export const dataMountPoint = '.';
+
 /** Where the services mount a volume or host path. */
 export function mountPointsOf(services: readonly ServiceRecord[], source: string) {
   return services.flatMap((service) =>
     replicaSpecs({ ...service, spec: locatedSpec(service) }).flatMap((spec, replica) => {
       const mounts = [
         ...volumesOf(spec).filter(({ name }) => name === source),
+        ...(spec.data_volume === source ? [{ target: dataMountPoint }] : []),
         ...hostMountsOf(spec).filter((it) => it.source === source),
       ];
       return mounts.map((mount) => ({
         service: service.name,
         replica,
         target: mount.target,
-        subpath: ('name' in mount && mount.subpath) || '',
+        subpath: ('subpath' in mount && mount.subpath) || '',
       }));
     }),
   );

@@ -1,6 +1,6 @@
 /** Control link messages for volumes and caches. */
 
-import { ReplicaFiles } from '../../../domain/tasks/replica-files.ts';
+import { KnownService, ReplicaVolume } from '../../../domain/tasks/replica-files.ts';
 import { VolumeName } from '../../../domain/tasks/spec.ts';
 import { VolumeJob } from '../../../execution/volumes/model/jobs.ts';
 import { Type } from '../../../lib/schema.ts';
@@ -45,10 +45,16 @@ export const volumeMessages = defineMessages({
     isResentOnRegister: true,
   },
 
-  /** Requests the files that a service's replicas have written. With `remove`, the node then deletes them. */
-  replica_files_request: {
-    data: { service_id: Id, remove: Type.Boolean() },
-    response: ReplicaFiles,
+  /** Lists the services for whose replicas the node creates volumes. */
+  known_services: {
+    data: { services: Type.Array(KnownService) },
+    isResentOnRegister: true,
+  },
+
+  /** From a node: it has such a volume. The node repeats this after each registration. */
+  replica_volume: {
+    data: ReplicaVolume.properties,
+    response: Type.Object({}),
   },
 
   /** Requests deletion of an account's cache. Confirmed by an `ack`. */

@@ -96,13 +96,16 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     ...(assignment.role !== 'admin' && { hidesLocalEtc: true }),
     ...(assignment.rendezvous && { peers: peersOf(assignment.rendezvous) }),
     ...(cluster && { cluster }),
-    ...replicaOf(assignment),
+    ...(!request.fetched.isForSetup && !installsPackages && replicaOf(assignment)),
     ...mounts,
   };
 }
 
 /** A project's container keeps its files in its own layer. */
-function replicaOf({ serviceId: service, spec }: Assignment): Pick<Launch, 'replica'> {
+function replicaOf({
+  serviceId: service,
+  spec,
+}: Assignment): Pick<Launch, 'replica' | 'containerId'> {
   if (service === undefined || spec.container_id !== undefined) return {};
   // The other fields, such as the node, can differ between the replicas of one version.
   const { command, entrypoint, image, env, inputs, input_directories, sync, setup, packages } =
@@ -125,7 +128,11 @@ function replicaOf({ serviceId: service, spec }: Assignment): Pick<Launch, 'repl
     uploadsDirectory,
     ...(spec.checkpoint ? [spec.checkpoint.path] : []),
   ];
-  return { replica: { service, version, ignored } };
+  const { data_volume: volume, layer_id: containerId } = spec;
+  return {
+    replica: { service, version, ignored, ...(volume && { volume }) },
+    ...(containerId && { containerId }),
+  };
 }
 
 const cacheDirectory = '/work/.cache';

@@ -63,7 +63,7 @@ export async function prepareImage(
   using attempt = Directory.open(directory);
   if (kept && path && attempt.stat(path)?.isDirectory()) {
     const ownerOf = uid === undefined ? undefined : () => ({ uid, gid: uid });
-    await kept.restore({ path, ignored: kept.ignored, isOverlay: false, ownerOf });
+    await kept.restore({ path, ignored: kept.ignored, ownerOf });
   }
   return {
     workdirCopy: copyOf(workdirToKeep(launch, workingDirectory)),

@@ -12,6 +12,7 @@ import { freezerOf } from '../../../lib/linux/cgroup-freezer.ts';
 import { type UsageReader, usageReaderOf } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import { KeyedSlots } from '../../../lib/slots.ts';
 import { pause } from '../../../lib/system/clock.ts';
 import {
   type ProcessIdentity,
@@ -76,7 +77,7 @@ import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 import { engineTraits } from './model/traits.ts';
 import { bridgesOf, startNetworkContainer } from './network-container.ts';
-import { hasWorkdirChanges, keepWorkdirChanges } from './workdir-changes.ts';
+import { hasWorkdirData, keepWorkdirChanges } from './workdir-changes.ts';
 
 /** Interval at which running attempts are polled, and at which requests to the engine are retried. */
 const pollMs = 500;
@@ -142,6 +143,8 @@ interface Attempt {
 export class ContainerDriver implements Driver, RuntimeImages {
   readonly name = 'container';
   readonly #options: ContainerDriverOptions;
+  /** By the attempt's directory. */
+  readonly #workdirLocks = new KeyedSlots(1);
   readonly #attempts = new Map<string, Attempt>();
   readonly #host: EngineHost;
   readonly #creator: ContainerCreator;
@@ -491,11 +494,9 @@ export class ContainerDriver implements Driver, RuntimeImages {
     await files.remove('lease');
     const { workdir } = record;
     if (workdir && state && state.Status !== 'created' && this.#host.engine)
-      await keepWorkdirChanges(this.#host.engine, { ...record, workdir }, directory).catch(
-        (error: unknown) => {
-          attempt.killReason ??= `the files in ${workdir} could not be saved: ${errorText(redactHostPaths(error))}`;
-        },
-      );
+      await this.#keepWorkdir(attempt).catch((error: unknown) => {
+        attempt.killReason ??= `the files in ${workdir} could not be saved: ${errorText(redactHostPaths(error))}`;
+      });
     const removed = this.#removeWithRetry(record);
     if (state !== null) await removed;
     await removeSecrets(record.secretsDirectory);
@@ -634,13 +635,24 @@ export class ContainerDriver implements Driver, RuntimeImages {
     await renewed;
   }
 
-  /** Whether the attempt in this directory has written files that are saved only when it exits. */
-  async hasUnsavedFiles(directory: string): Promise<boolean> {
+  async #keepWorkdir({ directory, record }: Attempt): Promise<void> {
+    const { engine } = this.#host;
+    const { workdir } = record;
+    using _ = await this.#workdirLocks.take(directory);
+    if (engine && workdir) await keepWorkdirChanges(engine, { ...record, workdir }, directory);
+  }
+
+  /** See `EngineFiles`. */
+  async hasUnsavedData(directory: string): Promise<boolean> {
     const { name, workdir } = this.#attempts.get(basename(directory))?.record ?? {};
     const { engine } = this.#host;
-    return Boolean(
-      engine && name && workdir && (await hasWorkdirChanges(engine, { name, workdir })),
-    );
+    return Boolean(engine && name && workdir && (await hasWorkdirData(engine, { name, workdir })));
+  }
+
+  /** See `EngineFiles`. */
+  async saveFiles(directory: string): Promise<void> {
+    const attempt = this.#attempts.get(basename(directory));
+    if (attempt) await this.#keepWorkdir(attempt);
   }
 
   /** Removes the engine's container that holds the files of a `Launch.containerId`. */

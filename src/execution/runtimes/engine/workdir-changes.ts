@@ -1,6 +1,6 @@
 /** Saves the files that a task wrote in its working directory. See ../../images/workdir-files.ts. */
 import { dirname, join, relative, resolve } from 'node:path';
-import { incidentalPath } from '../../../domain/tasks/replica-files.ts';
+import { isDataPath } from '../../../domain/tasks/replica-files.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { ContainerUser } from '../../images/model/accounts.ts';
@@ -43,7 +43,7 @@ export async function restoreWorkdirChanges(
   const { workdir, ignored } = kept;
   using attempt = Directory.open(launch.directory);
   await attempt.makeDirectory(replicaDirectory, 0o755);
-  if (!(await kept.restore({ path: replicaDirectory, ignored, isOverlay: false }))) return workdir;
+  if (!(await kept.restore({ path: replicaDirectory, ignored }))) return workdir;
   const isRoot = process.getuid?.() === 0;
   if (isRoot) {
     // An entry belongs to root if its owner is unknown.
@@ -58,10 +58,12 @@ export async function restoreWorkdirChanges(
   return workdir;
 }
 
-/** Whether a running container has written files that would be saved. */
-export async function hasWorkdirChanges(engine: Engine, container: Container): Promise<boolean> {
-  const { paths } = await findChanges(engine, container);
-  return paths.some((path) => !incidentalPath.test(path));
+/** Whether a running container has written data to its working directory. */
+export async function hasWorkdirData(engine: Engine, container: Container): Promise<boolean> {
+  const { leaves } = await findChanges(engine, container);
+  // The engine does not report whether an entry is a file or an empty directory.
+  const paths = leaves.map((path) => relative(container.workdir, path));
+  return paths.some((path) => isDataPath(path) && isDataPath(`${path}/file`));
 }
 
 async function findChanges(engine: Engine, { name, workdir }: Container) {
@@ -74,10 +76,10 @@ async function findChanges(engine: Engine, { name, workdir }: Container) {
     ...(workdir === '/' ? systemDirectories.map((each) => `/${each}`) : []),
   ];
   const diff = upper && !upper.stat(workdir.slice(1)) ? '' : await engine.request(['diff', name]);
-  return { paths: changedPaths(diff, workdir, omitted), omitted, upperPath };
+  return { ...changedPaths(diff, workdir, omitted), omitted, upperPath };
 }
 
-/** Copies them from the exited container to the attempt's `directory`: those of a batch task to `work/`. */
+/** Copies them from the container to the attempt's `directory`: those of a batch task to `work/`. */
 export async function keepWorkdirChanges(
   engine: Engine,
   container: Container,
@@ -132,8 +134,8 @@ async function copyOwners(upper: Directory, from: string, files: Directory, to: 
   }
 }
 
-/** Returns the fewest paths in `workdir` that cover the changes in the output of `docker diff`. */
-function changedPaths(diff: string, workdir: string, omitted: readonly string[]): string[] {
+/** Reads `docker diff`: the fewest `paths` in `workdir` that cover the changes, and the innermost ones. */
+function changedPaths(diff: string, workdir: string, omitted: readonly string[]) {
   const changes = [...diff.matchAll(/^([ACD]) (\/.*)$/gm)]
     // A file name with a line break can forge a line.
     .map(([, kind, path = '']) => ({ kind, path: resolve(path) }))
@@ -145,5 +147,8 @@ function changedPaths(diff: string, workdir: string, omitted: readonly string[])
       .map(({ path }) => path)
       .filter((path) => !omitted.some((other) => isWithin(path, other) || isWithin(other, path))),
   );
-  return [...covered].filter((path) => !covered.has(dirname(path)));
+  return {
+    paths: [...covered].filter((path) => !covered.has(dirname(path))),
+    leaves: [...covered].filter((path) => !parents.has(path)),
+  };
 }

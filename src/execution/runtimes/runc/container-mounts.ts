@@ -125,7 +125,8 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
   ];
   // An overlay cannot be ID-mapped, so its files already have the container's host ids.
   const work = { base: directory, path: 'work', ...writable, isMapped: !launch.trees };
-  if (!taken().includes('/work') && !launch.containerId) mounts.attached(work, '/work');
+  const hasWork = !launch.containerId || launch.replica !== undefined;
+  if (hasWork && !taken().includes('/work')) mounts.attached(work, '/work');
   // As in Docker, the image's volumes stay writable in a read-only container.
   using root = Directory.open(image.root);
   for (const path of options.read_only ? Object.keys(image.config.config?.Volumes ?? {}) : []) {

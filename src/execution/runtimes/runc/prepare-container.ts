@@ -123,8 +123,8 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   await runner.ready;
   const rootId = hasHostRoot ? 0 : await required(host.uids, 'container').rootIdOf(uid);
   await prepareDirectory(request, rootId);
-  const isDurable = await restoreReplicaWorkdir(launch, image, user, rootId);
   const mounts = await prepareMounts({ ...request, programs, image, user, uid, rootId });
+  const isDurable = await restoreReplicaWorkdir(launch, image, user, rootId, mounts.layer);
   const hostname = options.hostname ?? launch.peers?.hostname ?? launch.key.taskId.slice(-12);
   const networkFiles = networkFilesOf(launch, hostname);
   for (const name of Object.keys(networkFiles)) {

@@ -9,32 +9,43 @@ import { replicaWorkdirOf } from '../../images/workdir-files.ts';
 import type { Launch } from '../../ports.ts';
 import { containerIdOf } from './model/id-ranges.ts';
 
-/** The overlay must exist, but not be mounted. Resolves with whether a part of it outlives the container. */
+/**
+ * The overlay must exist, but not be mounted. Resolves with whether a part of it outlives the container.
+ * @param layer The directory of `Launch.containerId`. Its mount is ID-mapped, so it has the container's ids.
+ */
 export async function restoreReplicaWorkdir(
   launch: Launch,
   image: ContainerImage,
   user: ContainerUser,
-  rootId: number,
+  hostRootId: number,
+  layer: string | undefined,
 ): Promise<boolean> {
   const kept = replicaWorkdirOf(launch, image.config.config?.WorkingDir);
   if (kept === undefined) return false;
   using root = Directory.open(image.root);
-  using attempt = Directory.open(launch.directory);
-  const upper = join(writableCopiesDirectory, 'upper');
+  using base = Directory.open(layer ?? launch.directory);
+  const rootId = layer ? 0 : hostRootId;
+  const upper = join(
+    layer ? join('overlay', launch.image ?? '') : writableCopiesDirectory,
+    'upper',
+  );
   const workdir = resolveLinks(root, kept.workdir);
   // A directory of the upper layer replaces the owner and mode that the image has.
   let parent = '';
   for (const name of workdir.split('/').filter(Boolean)) {
     parent = join(parent, name);
     const { uid = 0, gid = 0, mode = 0o755 } = root.stat(parent) ?? {};
-    await attempt.makeDirectory(join(upper, parent), 0o700);
-    await attempt.chown(join(upper, parent), rootId + uid, rootId + gid);
-    await attempt.chmod(join(upper, parent), mode & 0o7777);
+    const path = join(upper, parent);
+    if (base.stat(path)?.isDirectory()) continue;
+    await base.remove(path);
+    await base.makeDirectory(path, 0o700);
+    await base.chown(path, rootId + uid, rootId + gid);
+    await base.chmod(path, mode & 0o7777);
   }
   await kept.restore({
+    base: layer,
     path: join(upper, parent),
     ignored: kept.ignored,
-    isOverlay: true,
     ownerOf: ({ uid, gid }) => ({
       uid: rootId + containerIdOf(uid, user.uid),
       gid: rootId + containerIdOf(gid, user.gid),

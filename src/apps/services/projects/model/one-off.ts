@@ -23,6 +23,7 @@ export function oneOffSpec(
     health: _health,
     ports: _ports,
     volumes: _volumes,
+    data_volume: _dataVolume,
     project_network: network,
     // The limit on a service's stored log would kill a task, such as one that prints a database dump.
     limits: { output_bytes: _outputBytes, ...limits } = {},

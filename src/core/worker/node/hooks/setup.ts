@@ -115,7 +115,10 @@ async function runSetup(
   prepared: Prepared,
   changedPath?: string,
 ) {
-  const exit = await attempt.runInit(setupSpecOf(view, changedPath), prepared);
+  const exit = await attempt.runInit(setupSpecOf(view, changedPath), {
+    ...prepared,
+    isForSetup: true,
+  });
   // Do not rely on the exit code alone, because a command that handles SIGTERM can exit with 0
   // before it has finished.
   const isComplete = !exit.interrupted && !attempt.abort.aborted;
