@@ -417,10 +417,17 @@ export const privilegedOperations = {
   'files.retire': operation(
     fields({
       keys: Type.Array(key),
-      keep: fields({ output: Flag, work: Flag, undeclaredBytes: Type.Optional(Amount) }),
+      keep: fields({
+        output: Flag,
+        work: Flag,
+        undeclaredBytes: Type.Optional(Amount),
+        isOnlyCopy: Type.Optional(Flag),
+      }),
     }),
   ).returns<void>(),
   'files.findRetained': operation(fields({ key })).returns<RetainedAttempt>(),
+  'files.onlyCopies': operation(Nothing).returns<readonly AttemptKey[]>(),
+  'files.releaseOnlyCopy': operation(fields({ key })).returns<void>(),
   'files.delete': operation(fields({ key })).returns<void>(),
 
   // `DiskUsage`

@@ -114,7 +114,10 @@ test('the newest retired attempts are retained and can be located', async () => 
 });
 
 test('undeclared files have their own quota, which holds across restarts', async () => {
-  const retire = async (id: string, charged: { undeclaredBytes?: number }) => {
+  const retire = async (
+    id: string,
+    charged: { undeclaredBytes?: number; isOnlyCopy?: boolean },
+  ) => {
     const directories = await started();
     await directories.create(assignment(id));
     await directories.retire(assignment(id), { output: false, work: true, ...charged });
@@ -122,7 +125,7 @@ test('undeclared files have their own quota, which holds across restarts', async
       .filter((path) => path.endsWith('/work'))
       .sort();
   };
-  await retire('declared', {});
+  await retire('declared', { isOnlyCopy: true });
   assert.deepEqual(await retire('huge', { undeclaredBytes: 2 ** 50 }), [
     'declared.1/work',
     'huge.1/work',
@@ -389,7 +392,7 @@ test('a missing output reports similar names and reveals nothing outside the dir
   assert.equal((await missing(...Array.from({ length: 100 }, (_, at) => `no${at}`))).length, 10);
 });
 
-test('files that could not be stored are retained for a day, across restarts', async () => {
+test('by-products are retained for a day, across restarts', async () => {
   const timers: { ms: number; act: () => void }[] = [];
   const later = (ms: number, act: () => void) => {
     timers.push({ ms, act });

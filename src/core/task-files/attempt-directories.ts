@@ -42,6 +42,7 @@ import { AccountDirectories } from './account-directories.ts';
 import { type AttemptStorage, confinedStorage, type DirectoryHandle } from './attempt-storage.ts';
 import type { HoldQuery } from './hold-files.ts';
 import { endsWithFiles, mayLackDirectory, startsWithFiles } from './model/work-use.ts';
+import { OnlyCopyDirectories } from './only-copies.ts';
 import type {
   AttemptDirectories,
   ExitSummary,
@@ -103,6 +104,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   readonly #clock: Clock;
   readonly #storage: AttemptStorage;
   readonly #items: ItemLedger | undefined;
+  readonly #onlyCopies: OnlyCopyDirectories;
   readonly #ended: RetainedLogs;
   readonly #retainedWork: RetainedWork;
   readonly accounts: AccountDirectories;
@@ -135,6 +137,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
       clock: deps.clock,
       discard: (directory) => this.clearWork(directory),
     });
+    this.#onlyCopies = new OnlyCopyDirectories(storage);
     this.#ended = new RetainedLogs({
       storage,
       directory: join(deps.root, 'ended'),
@@ -163,6 +166,11 @@ export class FileAttemptDirectories implements AttemptDirectories {
     await this.accounts.start();
     await this.#ended.start();
     await this.#retainedWork.start();
+    await this.#onlyCopies.start(join(this.#root, 'ended'));
+    for (const directory of this.#onlyCopies.directories) {
+      this.#retainedWork.forget(directory);
+      this.#ended.forget(directory);
+    }
     if ((await root.list('trash')).length > 0) void this.#emptyTrash();
     await this.reclaimSpace();
   }
@@ -419,7 +427,11 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async evictTrees(eviction: TreeEviction): Promise<void> {
     using root = this.#storage.open(this.#root);
     const active = (await root.list('active')).map((name) => join(this.#root, 'active', name));
-    const attempts = [...active, ...this.#retainedWork.directories];
+    const attempts = [
+      ...active,
+      ...this.#retainedWork.directories,
+      ...this.#onlyCopies.directories,
+    ];
     await this.accounts.evictTrees(eviction, attempts, this.#clock.wallNow());
     if (eviction.pressure === 'all' && this.#cancelEmptying) await this.#emptyTrash();
   }
@@ -500,7 +512,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
       this.#launchedAt.delete(directory);
       this.#items?.remove(directory, { keepsLogs });
       if (!keepsLogs) return;
-      await this.#ended.add(this.#endedDirectory(key));
+      await this.#retain(this.#endedDirectory(key), keep);
       return void (await this.reclaimSpace());
     }
     // An item needs space for its directory.
@@ -524,15 +536,37 @@ export class FileAttemptDirectories implements AttemptDirectories {
     // After a power cut, an item can run again under its old number, and its first logs may remain.
     if (root.stat(this.#nameOf(ended))) await this.#discard(ended);
     await root.rename(this.#nameOf(directory), this.#nameOf(ended));
+    await this.#retain(ended, keep);
+  }
+
+  async #retain(ended: string, keep: RetainedParts): Promise<void> {
+    if (keep.isOnlyCopy) return await this.#onlyCopies.add(ended);
     if (keep.work) await this.#retainedWork.add(ended, keep.undeclaredBytes);
     await this.#ended.add(ended);
+  }
+
+  async onlyCopies(): Promise<readonly AttemptKey[]> {
+    return this.#onlyCopies.keys;
+  }
+
+  async releaseOnlyCopy(key: AttemptKey): Promise<void> {
+    const ended = this.#endedDirectory(key);
+    if ((await this.#onlyCopies.remove(ended)) && this.#has(ended))
+      await this.#retain(ended, { output: true, work: this.#hasWork(ended) });
+  }
+
+  #hasWork(directory: string): boolean {
+    return this.accounts.isLent(directory) || this.#has(join(directory, 'work'));
   }
 
   async findRetained(key: AttemptKey): Promise<RetainedAttempt> {
     const directory = this.#endedDirectory(key);
     using root = this.#storage.open(this.#root);
     const name = this.#nameOf(directory);
-    const assignment = this.#retainedWork.has(directory) && (await readAssignment(root, name));
+    const isRetained =
+      this.#retainedWork.has(directory) ||
+      (this.#onlyCopies.has(directory) && this.#hasWork(directory));
+    const assignment = isRetained && (await readAssignment(root, name));
     if (!assignment) throw notRetained();
     const createdAt = Math.floor((root.stat(`${name}/assignment.json`)?.mtimeMs ?? 0) / 1000);
     return { assignment, createdAt };
@@ -542,6 +576,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const directory = this.#endedDirectory(key);
     this.#retainedWork.forget(directory);
     this.#ended.forget(directory);
+    await this.#onlyCopies.remove(directory);
     if (this.#has(directory)) await this.#discardAttempt(directory);
   }
 
@@ -673,7 +708,8 @@ function summaryOf({ stdout, stderr, files: all, inputs }: ItemEnd): Omit<ExitSu
 
 function notRetained(): MusterError {
   return new MusterError('NOT_FOUND', 'the node has no retained files for this task', {
-    details: 'files are retained for one day, unless the node needs their space earlier',
+    details:
+      'by-products and fetched files are retained for one day, unless the node needs their space earlier',
   });
 }
 

@@ -155,16 +155,15 @@ export interface RetainedWorkDeps {
 }
 
 /**
- * Working directories of finished attempts, retained for a limited time so that users can fetch the files.
- * Those whose declared outputs could not be stored have a count limit. Those with undeclared files have a
- * separate quota, so they never displace the others. All are evicted when the disk is nearly full.
+ * Working directories of finished attempts that hold only by-products. They are retained for a limited time
+ * and within a quota. All are evicted when the disk is nearly full.
  */
 export class RetainedWork {
   readonly #deps: RetainedWorkDeps;
   /** The function that cancels each directory's expiry timer, oldest first. */
   readonly #retained = new Map<string, () => void>();
 
-  /** The sizes of those that have only undeclared files, oldest first. */
+  /** Their sizes, oldest first. */
   readonly #undeclared = new Map<string, number>();
   #undeclaredBytes = 0;
 
@@ -183,7 +182,7 @@ export class RetainedWork {
     for (const { name, sinceMs } of found.toSorted((a, b) => a.sinceMs - b.sinceMs)) {
       this.#keepSince(join(place, name), sinceMs);
       const size = await parent.read(`${name}/${sizeFile}`, 32);
-      if (size) this.#charge(join(place, name), Number(size.bytes) || 0);
+      this.#charge(join(place, name), Number(size?.bytes) || 0);
     }
   }
 
@@ -207,18 +206,13 @@ export class RetainedWork {
     this.#retained.clear();
   }
 
-  async add(directory: string, undeclaredBytes?: number): Promise<void> {
+  async add(directory: string, undeclaredBytes = 0): Promise<void> {
     this.forget(directory);
     this.#keep(directory, taskLimits.workDirectoryRetentionMs);
-    if (undeclaredBytes !== undefined) {
-      this.#charge(directory, undeclaredBytes);
-      using attempt = this.#deps.storage.open(directory);
-      // If the disk is too full for this, the directory is about to be evicted.
-      await attempt.writeFile(sizeFile, String(undeclaredBytes), 0o600).catch(() => {});
-    } else if (this.#retained.size - this.#undeclared.size > taskLimits.retainedWorkDirectoriesMax)
-      await this.#discard(
-        this.#retained.keys().find((one) => !this.#undeclared.has(one)) ?? directory,
-      );
+    this.#charge(directory, undeclaredBytes);
+    using attempt = this.#deps.storage.open(directory);
+    // If the disk is too full for this, the directory is about to be evicted.
+    await attempt.writeFile(sizeFile, String(undeclaredBytes), 0o600).catch(() => {});
   }
 
   #charge(directory: string, sizeBytes: number): void {

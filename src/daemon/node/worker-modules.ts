@@ -22,6 +22,7 @@ import { sleepModule } from '../../core/sleep/node-module.ts';
 import { coordinatorHook } from '../../core/tasks/share-batches/attempt-hook.ts';
 import { terminalsModule } from '../../core/terminals/node-module.ts';
 import { FrozenAttempts } from '../../core/worker/model/frozen-attempts.ts';
+import { OnlyCopyReleaser } from '../../core/worker/node/only-copies.ts';
 import type { Worker } from '../../core/worker/node/worker.ts';
 import { tasksModule } from '../../core/worker/node-module.ts';
 import { statusModule } from '../../core/worker/registration/node-module.ts';
@@ -152,6 +153,15 @@ export function createWorkerModules(
     onServingChanged: (): void => gateway.gateway.servingChanged(),
   });
   const worker: Worker = tasks.worker;
+  const releaser = new OnlyCopyReleaser({
+    directories: adapters.directories,
+    link,
+    clock: context.clock,
+    log: context.log,
+    isIdleAndLent: () => lending.lending.state.is_lent === true && worker.summaries().length === 0,
+    pruneCachedFiles: tasks.pruneCachedFiles,
+  });
+  const onlyCopies = { onHeartbeat: () => void releaser.run() };
   const gateway = gatewayModule(context, adapters, { ...controlLink, worker });
   const disks: ReturnType<typeof disksModule> = disksModule(context, adapters, {
     pruneCachedFiles: tasks.pruneCachedFiles,
@@ -193,6 +203,7 @@ export function createWorkerModules(
     probes: probesModule(adapters),
     lending,
     tasks,
+    onlyCopies,
     drivers: driversModule(context, adapters, { client }),
     replicaVolumes: replicaVolumesModule(context, adapters, { link }),
     packages,

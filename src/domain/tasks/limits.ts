@@ -149,7 +149,7 @@ export const taskLimits = {
   outputFilesMax: 100_000,
   /**
    * Files that one task returns without declaring them (`--output .`). If there are more, all of them stay on
-   * the node for a day, and the task does not fail.
+   * the node as an only copy, and the task does not fail.
    */
   changedFilesMax: 10_000,
   /** Total size of those files. It is enforced in the same way as `changedFilesMax`. */
@@ -289,16 +289,11 @@ export const taskLimits = {
    */
   endedOutputBytesMax: 4 * 2 ** 30,
   /**
-   * Work directories of finished attempts that a node retains because requested output files were
-   * not stored. The oldest are deleted first. All are deleted when the disk is nearly full.
-   */
-  retainedWorkDirectoriesMax: 100,
-  /**
-   * Work directories that a node retains for their undeclared files. They may use 10% of the disk, and no
+   * Work directories that a node retains for their by-products. They may use 10% of the disk, and no
    * more than its free space. The oldest are deleted first, and the newest only when the disk is nearly full.
    */
   undeclaredWorkDirectoriesMax: 1000,
-  /** Retention period for the work directories of finished attempts. */
+  /** Retention period for the by-products of finished attempts. */
   workDirectoryRetentionMs: 24 * 3600 * 1000,
   /**
    * Time after startup or a clock change during which no file is deleted because of its age, since

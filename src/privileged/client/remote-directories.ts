@@ -134,6 +134,8 @@ export function remoteDirectories(
       return batch.done;
     },
     findRetained: (key) => connection.call('files.findRetained', { key: keyOf(key) }),
+    onlyCopies: () => connection.call('files.onlyCopies', {}),
+    releaseOnlyCopy: (key) => connection.call('files.releaseOnlyCopy', { key: keyOf(key) }),
     delete: (key) => connection.call('files.delete', { key: keyOf(key) }),
   };
 }

@@ -76,6 +76,8 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     'files.fileSystems': ({ paths }) => diskUsage.fileSystems(paths),
     'files.pruneImages': (kept) => diskUsage.pruneImages(kept),
     'files.findRetained': ({ key }) => directories.findRetained(key),
+    'files.onlyCopies': () => directories.onlyCopies(),
+    'files.releaseOnlyCopy': ({ key }) => directories.releaseOnlyCopy(key),
     'files.delete': ({ key }) => directories.delete(key),
   };
 }

@@ -58,8 +58,10 @@ export interface RetainedParts {
   readonly output: boolean;
   /** Whether to keep its working directory for one day. */
   readonly work: boolean;
-  /** Its size, if it is kept only for undeclared files and therefore counts towards their quota. */
+  /** The size of that directory, which counts towards the quota of by-products. */
   readonly undeclaredBytes?: number;
+  /** Whether these parts hold a result that was not stored. No limit applies until `releaseOnlyCopy`. */
+  readonly isOnlyCopy?: boolean;
 }
 
 /** A finished attempt whose working directory is retained. */
@@ -177,6 +179,10 @@ export interface AttemptDirectories {
   retire(key: AttemptKey, keep: RetainedParts): Promise<void>;
   /** Rejects with NOT_FOUND unless the attempt's working directory is retained. */
   findRetained(key: AttemptKey): Promise<RetainedAttempt>;
+  /** The attempts that were retired with `isOnlyCopy`. */
+  onlyCopies(): Promise<readonly AttemptKey[]>;
+  /** Lets the files of such an attempt expire like by-products. */
+  releaseOnlyCopy(key: AttemptKey): Promise<void>;
   /** Deletes everything that is retained of a finished attempt. */
   delete(key: AttemptKey): Promise<void>;
   /** Undefined if there is no such log. A log that is followed is created if it is missing. */

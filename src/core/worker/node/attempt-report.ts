@@ -147,7 +147,8 @@ export function retainedPartsOf(report: AttemptReport): RetainedParts {
   return {
     output: !isOutputComplete,
     work: keepsWork,
-    ...(outcome.undeclared_files && { undeclaredBytes: written.diskBytes }),
+    ...(keepsWork && { undeclaredBytes: written.diskBytes }),
+    ...(outcome.only_on_node && { isOnlyCopy: true }),
   };
 }
 
