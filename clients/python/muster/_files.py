@@ -12,7 +12,6 @@ import os
 import posixpath
 import re
 import secrets
-import shutil
 import tarfile
 import tempfile
 import warnings
@@ -22,7 +21,8 @@ from pathlib import Path, PurePosixPath
 from typing import IO, Any, Callable, Iterator, Mapping, NamedTuple, Sequence
 
 from ._api import Api, MusterError, segment
-from ._directory import LocalDirectory, is_by_product, is_own_directory
+from ._directory import LocalDirectory, creation_mode, is_by_product, is_machine_local, is_own_directory, unescape
+from ._merge import TaskChanges
 
 _CHUNK_BYTES = 1 << 20
 #: The node writes a large file to disk before it responds.
@@ -96,77 +96,180 @@ class _Entry(NamedTuple):
 def download(api: Api, task: Mapping[str, Any], patterns: Sequence[str], directory: Path) -> list[Path]:
     """Saves the outputs that the patterns select, so that a node cannot write other files. Returns their paths.
 
-    The pattern ``.`` selects the files that the task has changed.
+    The pattern ``.`` selects the files that the task has changed. If a result is not in place afterwards, this
+    function raises CONFLICT.
     """
-    local = LocalDirectory(directory, task["id"])
-    named = [pattern for pattern in patterns if PurePosixPath(pattern).parts]
-    takes_changes = len(named) < len(patterns) and not task.get("is_untrusted")
     if omitted := task.get("output_metadata", {}).get("omitted"):
         warnings.warn(f"omitted from the outputs of task {task['id']}: {omitted}", stacklevel=3)
-    saved: list[Path] = []
-    links: list[tuple[str, str]] = []
-    directories: list[tuple[Path, int | None]] = []
-    withheld: dict[str, str] = {}
-    seen: set[int | None] = set()
-    partial_outputs: set[int | None] = {None}
-
-    def is_selected(path: str) -> bool:
-        return _matches(named, path) or (takes_changes and not is_by_product(path))
-
-    for entry in _outputs(api, task, lambda path: takes_changes or _matches(named, path), directory):
-        path, is_named = entry.path, _matches(named, entry.path)
-        is_directory = entry.content is None and entry.link is None
-        seen.add(entry.output)
-        refusal = "the path is hidden" if is_own_directory(path.split("/")[0]) else None
-        # The user may have edited the local file since it was sent.
-        if entry.is_unchanged and local.is_current and os.path.lexists(directory / path):
-            local.touch(path, entry.time_ms or 0)
-            continue
-        if takes_changes and not is_named:
-            refusal = local.refusal(path, is_directory=is_directory, is_link=entry.link is not None)
-        if refusal is not None or not (is_named or takes_changes):
-            if not is_directory:
-                partial_outputs.add(entry.output)
-                withheld.update({path: refusal} if refusal else {})
-        elif entry.link is not None:
-            links.append((path, entry.link))
-        elif entry.content is not None:
-            saved.append(_save_file(local, entry, entry.content))
-        else:
-            target = _target_of(directory, path)
-            # Replace a link from an earlier download, or the new files would overwrite those at its target.
-            if target.is_symlink() and _selected_destination(is_selected, path, os.readlink(target)):
-                target.unlink()
-            directories.append((_target_of(directory, path + "/entry").parent.resolve(), entry.time_ms))
-    for path, link in links:
-        _save_link(local, is_selected, path, link)
-    for target, time_ms in directories:
-        # A directory that already existed may belong to another user.
-        with contextlib.suppress(PermissionError):
-            _set_time(target, time_ms)
-    local.flush()
-    _confirm(api, task["id"], sorted(at for at in seen - partial_outputs if at is not None))
-    for top in sorted(local.kept_in):
-        warnings.warn(f"replaced local files; the earlier content is in {top}", stacklevel=3)
-    for path, reason in itertools.islice(withheld.items(), 1):
-        warnings.warn(f"did not save {path}, because {reason}; download into another directory", stacklevel=3)
+    delivery = _Delivery(task, patterns, directory)
+    saved = delivery.save(_outputs(api, task, delivery.is_wanted, directory))
+    _confirm(api, task["id"], delivery.whole_outputs())
+    for top in sorted(delivery.local.kept_in):
+        warnings.warn(f"replaced or removed local files; the earlier content is in {top}", stacklevel=3)
+    for notice in delivery.notices[:1]:
+        warnings.warn(notice, stacklevel=3)
+    for failure in delivery.failures[:1]:
+        raise MusterError("CONFLICT", failure, None, "download the files into another directory")
     return saved
 
 
-def _save_file(local: LocalDirectory, entry: _Entry, content: IO[bytes]) -> Path:
-    target = _target_of(local.root, entry.path)
-    temporary = target.with_name(f".muster-{secrets.token_hex(8)}.tmp")
-    try:
-        with open(temporary, "xb") as file:
-            shutil.copyfileobj(content, file, _CHUNK_BYTES)
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.chmod(entry.mode & 0o777)
-        _set_time(temporary, entry.time_ms)
-        local.replace(temporary, target, entry.path)
-    finally:
-        temporary.unlink(missing_ok=True)
-    return target
+class _Delivery:
+    """Merges the changes of one task into a directory."""
+
+    def __init__(self, task: Mapping[str, Any], patterns: Sequence[str], directory: Path) -> None:
+        self.local = LocalDirectory(directory, task["id"])
+        #: Descriptions of the changes that were not applied.
+        self.failures: list[str] = []
+        self.notices: list[str] = []
+        self._changes = TaskChanges(self.local, task)
+        self._named = [pattern for pattern in patterns if PurePosixPath(pattern).parts]
+        self._takes_changes = len(self._named) < len(patterns) and not task.get("is_untrusted")
+        self._follows_links = self.local.is_current and not task.get("is_untrusted") and task.get("is_owner", True)
+        self._seen: set[int | None] = set()
+        self._partial: set[int | None] = {None}
+
+    def is_wanted(self, path: str) -> bool:
+        return self._takes_changes or _matches(self._named, path)
+
+    def whole_outputs(self) -> list[int]:
+        return sorted(at for at in self._seen - self._partial if at is not None)
+
+    def save(self, entries: Iterator[_Entry]) -> list[Path]:
+        local = self.local
+        saved: list[Path] = []
+        links: list[tuple[str, str]] = []
+        directories: list[tuple[Path, int | None]] = []
+        self._remove("displaced")
+        for entry in entries:
+            self._seen.add(entry.output)
+            # The user may have edited the local file since it was sent.
+            if entry.is_unchanged and local.is_current and os.path.lexists(local.root / entry.path):
+                local.touch(entry.path, entry.time_ms or 0)
+            elif not self._accepts(entry):
+                if entry.content is not None or entry.link is not None:
+                    self._partial.add(entry.output)
+            elif entry.link is not None:
+                links.append((entry.path, entry.link))
+            elif entry.content is not None:
+                saved.extend(self._save_file(entry, entry.content))
+            else:
+                directories.append((self._save_directory(entry), entry.time_ms))
+        for path, link in links:
+            self._save_link(path, link)
+        # A removal may be half of a rename.
+        if not self.failures:
+            self._remove("removed")
+        for target, time_ms in directories:
+            # A directory that already existed may belong to another user.
+            with contextlib.suppress(PermissionError):
+                _set_time(target, time_ms)
+        local.flush()
+        self._changes.save()
+        return saved
+
+    def _withhold(self, path: str, reason: str, *, is_failure: bool) -> None:
+        (self.failures if is_failure else self.notices).append(f"did not update {path}, because {reason}")
+
+    def _is_selected(self, path: str) -> bool:
+        return _matches(self._named, path) or (self._takes_changes and not is_by_product(path))
+
+    def _accepts(self, entry: _Entry) -> bool:
+        """Whether an entry may be saved at its path at all, whatever the content of the local file."""
+        path, is_named = entry.path, _matches(self._named, entry.path)
+        if not self.is_wanted(path):
+            return False
+        is_directory = entry.content is None and entry.link is None
+        is_sent = path in self._changes.originals and os.path.lexists(self.local.root / path)
+        is_hidden = is_own_directory(path.split("/")[0]) or (
+            not is_named and (is_machine_local if is_sent else is_by_product)(path)
+        )
+        refusal = "the path is hidden" if is_hidden else None
+        if not (is_hidden or is_named):
+            kind = {"is_directory": is_directory, "is_link": entry.link is not None}
+            refusal = self.local.refusal(path, **kind, follows_links=self._follows_links, is_sent=is_sent)
+        if refusal is not None and not is_directory:
+            self._withhold(path, refusal, is_failure=not is_hidden)
+        return refusal is None
+
+    def _remove(self, fate: str) -> None:
+        """Applies the removals of one kind, children first."""
+        for path, original in sorted(self._changes.originals.items(), reverse=True):
+            is_outside = {"", ".", ".."}.intersection(path.split("/"))
+            if original.fate != fate or is_outside or is_machine_local(path) or not self.is_wanted(path):
+                continue
+            verdict, reason, _ = self._changes.decide(path, None, is_named=False)
+            # The entry that has displaced the original is in place after an earlier download.
+            if verdict == "skip" or (verdict == "conflict" and (original.fingerprint == "/" or fate == "displaced")):
+                continue
+            parent, follows_links = posixpath.dirname(path), self._follows_links
+            refusal = self.local.refusal(parent, is_directory=True, is_link=False, follows_links=follows_links)
+            if verdict == "conflict" or refusal is not None:
+                self._withhold(path, f"the task removed it, but {refusal or reason}", is_failure=True)
+            else:
+                self.local.remove(path)
+
+    def _save_directory(self, entry: _Entry) -> Path:
+        target = _target_of(self.local.root, entry.path, self._follows_links)
+        # Replace a link from an earlier download, or the new files would overwrite those at its target.
+        is_link = target.is_symlink() and not self._follows_links
+        if is_link and _selected_destination(self._is_selected, entry.path, os.readlink(target)):
+            target.unlink()
+        target.mkdir(creation_mode(entry.mode) | 0o700, exist_ok=True)
+        return _target_of(self.local.root, entry.path + "/entry", self._follows_links).parent.resolve()
+
+    def _save_file(self, entry: _Entry, content: IO[bytes]) -> list[Path]:
+        """Returns the file's path, unless it was set aside."""
+        path = entry.path
+        named = _target_of(self.local.root, path, self._follows_links)
+        target = named.resolve() if self._follows_links and named.is_file() else named
+        temporary = target.with_name(f".muster-{secrets.token_hex(8)}.tmp")
+        # The new content of a private file must never be readable by others.
+        allowed = target.stat().st_mode | 0o711 if target.exists() else 0o777
+        mode = creation_mode(entry.mode) & allowed | 0o400
+        digest = hashlib.sha256()
+        try:
+            with open(temporary, "xb", opener=lambda name, flags: os.open(name, flags, mode)) as file:
+                while chunk := content.read(_CHUNK_BYTES):
+                    digest.update(chunk)
+                    file.write(chunk)
+                file.flush()
+                os.fsync(file.fileno())
+            _set_time(temporary, entry.time_ms)
+            result = digest.hexdigest()[:16]
+            verdict, reason, is_superseded = self._changes.decide(path, result, is_named=_matches(self._named, path))
+            if verdict != "write":
+                is_failure = verdict == "conflict"
+                top = self.local.set_aside(temporary, path, self._changes.source if is_failure else "latest")
+                self._withhold(path, f"{reason}; the task’s version is in {top}", is_failure=is_failure)
+                self._partial.update([entry.output] if is_failure else [])
+                return []
+            original = self._changes.originals.get(path)
+            self.local.replace(temporary, target, path, (original.mode if original else 0o644, entry.mode), is_superseded)
+            # A declared file may be replaced anyway, so it is no reason to create Muster's own directory.
+            if original or not _matches(self._named, path):
+                self._changes.remember(escape(path), result)
+        finally:
+            temporary.unlink(missing_ok=True)
+        return [named]
+
+    def _save_link(self, path: str, link: str) -> None:
+        local = self.local
+        destination = _selected_destination(self._is_selected, path, link)
+        if destination is None or os.name == "nt":
+            warnings.warn(f"skipped the symbolic link {path} -> {link}", stacklevel=5)
+            return
+        place = _target_of(local.root, path)
+        # Start from the real parent, because ``..`` leads elsewhere if a parent is a link itself.
+        target = os.path.relpath(local.root.resolve() / destination, place.parent.resolve())
+        if place.is_symlink() and os.readlink(place) == target:
+            return
+        verdict, reason, _ = self._changes.decide(path, f">{link}", is_named=_matches(self._named, path))
+        if verdict == "write":
+            local.keep(place, path)
+            place.symlink_to(target)
+            self._changes.remember(escape(path), f">{link}")
+        else:
+            self._withhold(path, reason, is_failure=verdict == "conflict")
 
 
 def _confirm(api: Api, task_id: str, positions: list[int]) -> None:
@@ -194,19 +297,6 @@ def _selected_destination(is_selected: Callable[[str], bool], path: str, link: s
     return destination if destination and destination != "." and is_selected(destination) else None
 
 
-def _save_link(local: LocalDirectory, is_selected: Callable[[str], bool], path: str, link: str) -> None:
-    destination = _selected_destination(is_selected, path, link)
-    if destination is None or os.name == "nt":
-        warnings.warn(f"skipped the symbolic link {path} -> {link}", stacklevel=4)
-        return
-    place = _target_of(local.root, path)
-    # Start from the real parent, because ``..`` leads elsewhere if a parent is a link itself.
-    target = os.path.relpath(local.root.resolve() / destination, place.parent.resolve())
-    if not (place.is_symlink() and os.readlink(place) == target):
-        local.keep(place, path)
-        place.symlink_to(target)
-
-
 def read(api: Api, task: Mapping[str, Any], path: str) -> bytes:
     """Returns the content of one output."""
     wanted = _resolve_links(task, str(PurePosixPath(path)))
@@ -220,12 +310,12 @@ def read(api: Api, task: Mapping[str, Any], path: str) -> bytes:
 
 
 def _is_file_at(output: Mapping[str, Any], path: str) -> bool:
-    return "packed_files" not in output and _unescape(output["path"]) == path
+    return "packed_files" not in output and unescape(output["path"]) == path
 
 
 def _resolve_links(task: Mapping[str, Any], path: str) -> str:
     links = task.get("output_metadata", {}).get("links", [])
-    targets = {_unescape(link["path"]): _unescape(link["target"]) for link in links}
+    targets = {unescape(link["path"]): unescape(link["target"]) for link in links}
     for _ in range(_LINKS_FOLLOWED_MAX):
         link = next((each for each in targets if f"{path}/".startswith(f"{each}/")), None)
         if link is None:
@@ -239,14 +329,17 @@ def _outputs(
 ) -> Iterator[_Entry]:
     """Yields the wanted outputs and all entries of an archive, each directory before its files."""
     metadata = task.get("output_metadata", {})
-    layout = [_Entry(_unescape(each["path"]), each["modified_at_ms"]) for each in metadata.get("directories", [])]
-    layout += [_Entry(_unescape(each["path"]), link=_unescape(each["target"])) for each in metadata.get("links", [])]
+    layout = [
+        _Entry(unescape(each["path"]), each["modified_at_ms"], each.get("mode", 0o755))
+        for each in metadata.get("directories", [])
+    ]
+    layout += [_Entry(unescape(each["path"]), link=unescape(each["target"])) for each in metadata.get("links", [])]
     yield from (entry for entry in layout if is_wanted(entry.path))
     times = iter(metadata.get("times", []))
     unchanged = int.from_bytes(base64.b64decode(metadata.get("unchanged", "")), "little")
     for at, output in enumerate(task["outputs"]):
         time_ms = next(times, None)
-        path, is_archive = _unescape(output["path"]), "packed_files" in output
+        path, is_archive = unescape(output["path"]), "packed_files" in output
         if not is_archive and not is_wanted(path):
             continue
         with tempfile.TemporaryFile(dir=scratch) as file:
@@ -317,14 +410,17 @@ def _matches(patterns: Sequence[str], path: str) -> bool:
 
 
 def _is_name(pattern: str, name: str) -> bool:
-    return (pattern.startswith(".") or not name.startswith(".")) and fnmatch.fnmatchcase(name, pattern)
+    # ``fnmatch`` negates a set only with ``!``.
+    translated = re.sub(r"\[\^?(!?.[^\]]*\])", lambda found: found[0].replace("[^", "[!", found[0][1] == "^"), pattern)
+    return (pattern.startswith(".") or not name.startswith(".")) and fnmatch.fnmatchcase(name, translated)
 
 
-def _target_of(directory: Path, path: str) -> Path:
-    """Creates the parent directories. Neither ``..`` nor a symbolic link can lead out of ``directory``."""
+def _target_of(directory: Path, path: str, follows_links: bool = False) -> Path:
+    """Creates the parent directories. Only with ``follows_links`` can a symbolic link lead out of ``directory``."""
     target = directory / path
     names = path.split("/")
-    if {"", ".", ".."}.intersection(names) or not target.parent.resolve().is_relative_to(directory.resolve()):
+    is_inside = follows_links or target.parent.resolve().is_relative_to(directory.resolve())
+    if {"", ".", ".."}.intersection(names) or not is_inside:
         raise MusterError("PERMISSION_DENIED", f"the output {path} was not written", f"it is outside {directory}")
     target.parent.mkdir(parents=True, exist_ok=True)
     return target
@@ -333,7 +429,3 @@ def _target_of(directory: Path, path: str) -> Path:
 def escape(path: str) -> str:
     """The API writes a backslash, and each byte that is not valid UTF-8, as ``\\xHH``."""
     return re.sub(r"[\\\udc80-\udcff]", lambda found: f"\\x{ord(found[0]) & 0xFF:02X}", path)
-
-
-def _unescape(path: str) -> str:
-    return os.fsdecode(re.sub(rb"\\x([0-9A-F]{2})", lambda found: bytes.fromhex(found[1].decode()), path.encode()))

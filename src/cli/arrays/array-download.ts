@@ -45,6 +45,8 @@ export interface ArrayFetchOptions {
   readonly plan?: BatchPlan | undefined;
   readonly skipped?: SkippedItems | undefined;
   readonly observer?: DownloadObserver;
+  /** The directory is in a share, so other users can put links in it. */
+  readonly isShared?: boolean;
 }
 
 export interface DownloadObserver {
@@ -63,6 +65,8 @@ export class ArrayDownload {
   readonly #isDelivered = new Map<number, boolean>();
   /** The values of the items that have files. */
   readonly #values = new Map<number, readonly string[]>();
+  /** The items that have appended to a common file. */
+  readonly #appenders: number[] = [];
   #ahead = new ReadAhead([]);
   #unclaimed: SkippedItems | undefined;
   #noticesLeft = reportedItemsMax;
@@ -145,21 +149,27 @@ export class ArrayDownload {
     if (stored?.files.length) for (const file of task.outputs) this.savedBytes += file.size_bytes;
     if (hasSaved) await this.#labelDirectories(array, place);
     if (task.state !== 'completed') return void (this.#partialCount += Number(hasSaved));
-    this.#isDelivered.set(index, stored !== undefined && retained !== undefined);
-    if (stored && isInPlace(result, array, stored)) this.#recorder?.add(result, stored.files);
+    const isMerged = stored !== undefined && !stored.withheld.some(({ isFailure }) => isFailure);
+    this.#isDelivered.set(index, isMerged && retained !== undefined);
+    if (stored?.appended.length) this.#appenders.push(index);
+    if (isMerged && isInPlace(result, stored))
+      this.#recorder?.add(result, [...stored.files, ...stored.present]);
   }
 
   /** Reports the files that have been saved since the last call to the controller, and records them. */
   async confirm(): Promise<void> {
-    await this.#downloads.confirm();
+    if (!(await this.#downloads.confirm()))
+      for (const index of this.#appenders.splice(0)) this.#isDelivered.set(index, false);
     await this.#recorder?.save();
   }
 
   /** Call this when no further result will be added, also after a failure. */
   async finish(): Promise<void> {
     this.#ahead[Symbol.dispose]();
+    await this.confirm();
     await this.#downloads.finish();
-    await this.#recorder?.save();
+    if (this.#hasItemDirectories)
+      await this.#recorder?.move((await this.#downloads.delivery()).clashes.moved);
   }
 
   /** Counts every item once. `missing` are completed items whose files did not all arrive. */
@@ -237,7 +247,14 @@ export class ArrayDownload {
       return ahead ?? (await this.#downloads.open(task, path));
     };
     return await this.#downloads
-      .outputs(task, { ...place, selection, read, appended })
+      .outputs(task, {
+        ...place,
+        selection,
+        read,
+        appended,
+        values: result.values,
+        isShared: this.#options.isShared,
+      })
       .catch((error: unknown) => {
         this.#hasExpired ||= error instanceof MusterError && error.code === 'NOT_FOUND';
         throw error;
@@ -292,8 +309,7 @@ function subdirectoryOf(task: TaskView, array: JobArrayView): string | undefined
 /** Whether the directory now has everything that a local run of the item would have left in it. */
 function isInPlace(
   { task, declared_outputs: declared = [] }: JobArrayResultView,
-  { id }: JobArrayView,
-  { files, withheld }: Delivered,
+  { appended, withheld }: Delivered,
 ): boolean {
   const { changed_files: changes, undeclared_files: retained, output_metadata: metadata } = task;
   const isOnNode = changes ? changes.problem !== undefined : Boolean(retained?.examples.length);
@@ -301,7 +317,7 @@ function isInPlace(
     !(declared.includes('.') && (isOnNode || task.is_untrusted)) &&
     // The record has only regular files.
     metadata?.links === undefined &&
-    withheld.length === 0 &&
-    !files.some(({ path }) => path.startsWith(`${id}/`))
+    withheld.every(({ savedIn }) => savedIn === undefined) &&
+    appended.length === 0
   );
 }

@@ -111,10 +111,9 @@ export async function fetchFiles(
     await cli.note(
       `${endNotice(task) ?? `muster: task ${task.id}: failed`}; its files may be incomplete`,
     );
-  await withDownloads(new Downloads(cli, client, task.id, directory), (downloads) =>
-    fetchFromTask(cli, downloads, task, { patterns, all }),
-  );
-  return follow ? taskExitCode(task) : 0;
+  const downloads = new Downloads(cli, client, task.id, directory);
+  await withDownloads(downloads, () => fetchFromTask(cli, downloads, task, { patterns, all }));
+  return (follow && taskExitCode(task)) || Number(downloads.hasFailures);
 }
 
 export async function fetchFromTask(
@@ -134,7 +133,7 @@ export async function fetchFromTask(
   const { files } = selectOutputs(entriesOf(task.outputs, task.output_metadata), selection);
   const delivered = await downloads.outputs(task, { selection });
   const { unmatched } = selectOutputs([...files, ...saved], selection);
-  const count = files.length + saved.length;
+  const count = files.length + saved.length + Number(Boolean(task.output_metadata?.originals));
   if (task.state === 'running') {
     const missing = await fetchLive(cli, downloads, task, unmatched);
     if (all && (patterns.length === 0 || missing.length === 0)) {

@@ -2,7 +2,12 @@
 
 import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import type { Delivered, Delivery, DeliveryOptions } from '../../client/delivery/delivery.ts';
+import type {
+  Delivered,
+  Delivery,
+  DeliveryOptions,
+  Withheld,
+} from '../../client/delivery/delivery.ts';
 import type { Selection } from '../../client/delivery/selection.ts';
 import type { SavedFile } from '../../client/files.ts';
 import type { Download, MusterClient } from '../../client/muster-client.ts';
@@ -52,7 +57,15 @@ async function makeDirectory(directory: string): Promise<void> {
 /** With `signal`, the caller handles Ctrl-C itself. */
 type Options = Omit<DeliveryOptions, 'read' | 'onBytes'> & Partial<Pick<DeliveryOptions, 'read'>>;
 
-const nothing: Delivered = { files: [], withheld: [], skippedLinks: [], missing: [] };
+const nothing: Delivered = {
+  files: [],
+  present: [],
+  removed: [],
+  appended: [],
+  withheld: [],
+  skippedLinks: [],
+  missing: [],
+};
 
 /** Downloads the files of one task or job array into a directory. Call `finish` at the end. */
 export class Downloads {
@@ -62,8 +75,10 @@ export class Downloads {
   readonly #directory: string;
   /** Loaded on demand, because most commands download nothing. */
   #delivery: Delivery | undefined;
-  #withheld: Delivered['withheld'] = [];
-  #withheldCount = 0;
+  /** The first change that was withheld for each reason, and their number. */
+  readonly #withheld = new Map<string, { first: Withheld; count: number }>();
+  /** Whether a result is not in place. The command must then fail. */
+  hasFailures = false;
 
   /** @param directory It must exist. */
   constructor(cli: Cli, client: MusterClient, id: string, directory: string) {
@@ -89,7 +104,8 @@ export class Downloads {
     const { outputs, output_metadata: metadata = {} } = task;
     if (metadata.omitted)
       await this.#cli.note(`muster: omitted from the outputs: ${printable(metadata.omitted)}`);
-    if (outputs.length === 0 && !(metadata.directories ?? metadata.links)) return nothing;
+    if (outputs.length === 0 && !(metadata.directories ?? metadata.links ?? metadata.originals))
+      return nothing;
     const { expectedOutputs } = await import('../../client/delivery/selection.ts');
     const { ReadAhead } = await import('../../client/read-ahead.ts');
     using ahead = new ReadAhead(
@@ -103,9 +119,17 @@ export class Downloads {
     const delivered = await this.#transfer(outputs, { read, ...options }, (delivery, all) =>
       delivery.saveTask(task, all),
     ).catch(this.#withFetchHint);
-    this.#withheldCount += delivered.withheld.length;
-    this.#withheld = [...this.#withheld, ...delivered.withheld].slice(0, namesShownMax);
+    this.#note(delivered.withheld);
     return delivered;
+  }
+
+  #note(withheld: readonly Withheld[]): void {
+    for (const one of withheld) {
+      const key = `${one.isFailure} ${one.reason}`;
+      const { first = one, count = 0 } = this.#withheld.get(key) ?? {};
+      this.#withheld.set(key, { first, count: count + 1 });
+      this.hasFailures ||= one.isFailure;
+    }
   }
 
   /** Like `outputs`, for the files of a checkpoint. */
@@ -150,7 +174,10 @@ export class Downloads {
       throw new MusterError('CONFLICT', 'some of the task’s files could not be downloaded', {
         details: printable(String(unreadable)),
       });
-    const skipped = delivered.withheld.filter(({ path }) => !path.includes('__pycache__/'));
+    const skipped = delivered.withheld.filter(({ isFailure }) => isFailure);
+    this.#note(
+      delivered.withheld.filter((it) => !it.isFailure && !it.path.includes('__pycache__/')),
+    );
     if (skipped.length === 0) return delivered;
     throw new MusterError('CONFLICT', 'skipped files that already exist', {
       details: namesOf(skipped, skipped.length),
@@ -158,26 +185,38 @@ export class Downloads {
     });
   }
 
-  /** Reports the outputs that have been saved since the last call to the controller. */
-  async confirm(): Promise<void> {
-    await this.#delivery?.confirm(this.#client);
+  /** See `Delivery.confirm`. Resolves with false after a conflict. */
+  async confirm(): Promise<boolean> {
+    const conflicts = (await this.#delivery?.confirm(this.#client)) ?? [];
+    this.#note(conflicts);
+    return conflicts.length === 0;
   }
 
   /** Confirms the outputs, and prints which files were replaced and which were not saved. */
   async finish(): Promise<void> {
-    const { count = 0, directories = [] } = this.#delivery?.directory.replaced ?? {};
+    await this.confirm();
+    if (this.#delivery === undefined) return;
+    const { describeWithheld } = await import('../../client/delivery/delivery.ts');
+    const {
+      replaced: { count, directories },
+      removedCount,
+    } = this.#delivery.directory;
     const places = printable(directories.map((it) => join(this.#directory, it)).join(' and '));
+    const changes = Object.entries({ replaced: count - removedCount, removed: removedCount })
+      .flatMap(([verb, number]) => (number > 0 ? `${verb} ${counted(number, 'file')}` : []))
+      .join(' and ');
     // This is the only pointer to the user's own data, so `--quiet` does not hide it.
     if (count > 0)
-      await this.#cli.err.write(
-        `muster: replaced ${counted(count, 'file')}; the earlier content is in ${places}\n`,
-      );
-    const [first] = this.#withheld;
-    if (first)
-      await this.#cli.err.write(
-        `muster: did not save ${namesOf(this.#withheld, this.#withheldCount)}, because ${first.reason}; download the files with: ${fetchHint(this.#id)} --into DIRECTORY\n`,
-      );
-    await this.confirm();
+      await this.#cli.err.write(`muster: ${changes}; the earlier content is in ${places}\n`);
+    for (const { first, count: number } of this.#withheld.values()) {
+      const remedy = first.reason.includes('did not receive')
+        ? '; send the file with --input, or let the task replace it with --output'
+        : first.savedIn === undefined
+          ? `; download the files with: ${fetchHint(this.#id)} --into DIRECTORY`
+          : '';
+      const text = printable(describeWithheld(first, number, this.#directory));
+      await this.#cli.err.write(`muster: ${text}${first.isFailure ? remedy : ''}\n`);
+    }
   }
 
   async #transfer(

@@ -6,7 +6,7 @@
 import { createReadStream, lstatSync, rmSync } from 'node:fs';
 import { localPath } from '../../lib/byte-names.ts';
 import { type SavedFile, saveOutput } from '../files.ts';
-import type { Earlier, LocalDirectory } from './local-directory.ts';
+import type { Earlier, LocalDirectory, Replacement } from './local-directory.ts';
 
 type NativePath = string | Buffer;
 
@@ -27,6 +27,9 @@ export class Clashes {
   /** The indexes of the items that have got a directory. The caller may clear this set. */
   readonly separated = new Set<number>();
 
+  /** The results that were in place, and have then been moved to the directory of their item. */
+  readonly moved: { readonly from: string; readonly to: string }[] = [];
+
   constructor(directory: LocalDirectory, id: string) {
     this.#directory = directory;
     this.#id = id;
@@ -35,6 +38,11 @@ export class Clashes {
   /** The directory of an item, relative to the one that receives the results. */
   directoryOf(index: number): string {
     return `${this.#id}/${index}`;
+  }
+
+  /** Whether an item has written to this path. */
+  has(path: string): boolean {
+    return this.#claims.has(path) || this.paths.has(path);
   }
 
   /** Registers a result that is in place already, because its item did not have to run again. */
@@ -46,28 +54,35 @@ export class Clashes {
 
   /**
    * Moves or removes a downloaded file. Resolves with its path.
-   * @param isAppended Equal content then clashes too, because a local run would have kept both additions.
+   * With `isAppended`, equal content clashes too, because a local run would have kept both additions.
    */
   async place(
     index: number,
     downloaded: NativePath,
     target: NativePath,
     { path, sha256 }: Required<Pick<SavedFile, 'path' | 'sha256'>>,
-    isAppended: boolean,
+    { isAppended, ...replacement }: Replacement & { readonly isAppended: boolean },
   ): Promise<string> {
     const claim = this.#claims.get(path);
     // A retry replaces the item's own earlier file.
     const isAlone = claim === undefined || claim.indexes.every((one) => one === index);
     if (!this.paths.has(path) && (isAlone || (claim.sha256 === sha256 && !isAppended))) {
-      const earlier = await this.#directory.replace(downloaded, target, path, sha256);
+      const earlier = await this.#directory.replace(downloaded, target, path, sha256, replacement);
       if (!isAlone) claim.indexes.push(index);
       else this.#claims.set(path, { earlier, ...claim, sha256, indexes: [index] });
       return path;
     }
     if (claim) {
       for (const other of new Set(claim.indexes))
-        if (other !== index)
-          await this.#copy(localPath(this.#directory.root, path), other, path, claim.sha256);
+        if (other !== index) {
+          const to = await this.#copy(
+            localPath(this.#directory.root, path),
+            other,
+            path,
+            claim.sha256,
+          );
+          this.moved.push({ from: path, to });
+        }
       if (claim.earlier !== null) await this.#directory.withdraw(path, claim.earlier);
       this.#claims.delete(path);
       this.paths.add(path);

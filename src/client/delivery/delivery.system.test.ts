@@ -25,6 +25,14 @@ interface Case {
   readonly notice?: RegExp;
   /** A file of `before` whose time must advance. */
   readonly touched?: string;
+  /** The modes before the run, and after it. */
+  readonly modes?: Readonly<Record<string, readonly [before: number | null, after: number]>>;
+  /** The contents of the results that are set aside. */
+  readonly aside?: readonly string[];
+  /** Whether a result is not in place, so that the download must fail. */
+  readonly fails?: boolean;
+  /** The command runs three times. */
+  readonly isRepeated?: boolean;
 }
 
 const many = Object.fromEntries(Array.from({ length: 2600 }, (_, at) => [`d/${at + 1}`, '']));
@@ -33,11 +41,12 @@ const cases: Readonly<Record<string, Case>> = {
   'files arrive where they were written, and by-products stay on the node': {
     before: {},
     script:
-      'mkdir -p a/.b __pycache__; echo 1 >a/x; echo 2 >a/.b/y; echo 3 >.z; : >__pycache__/c; ln -s a/x l',
+      'mkdir -p a/.b a/.git __pycache__; : >a/.git/config; echo 1 >a/x; echo 2 >a/.b/y; echo 3 >.z; : >__pycache__/c; ln -s a/x l',
     after: { 'a/x': '1\n', 'a/.b/y': '2\n', l: '-> a/x' },
   },
   'a failed task’s file arrives, and what it replaces is kept': {
     before: { report: 'pass' },
+    flags: '--input report',
     script: 'echo fail >report; exit 3',
     after: { report: 'fail\n' },
     kept: ['pass'],
@@ -52,7 +61,8 @@ const cases: Readonly<Record<string, Case>> = {
   },
   'a file that a link replaces is kept': {
     before: { l: 'mine' },
-    script: 'echo 1 >x; ln -s x l',
+    flags: '--input l',
+    script: 'echo 1 >x; ln -sf x l',
     after: { x: '1\n', l: '-> x' },
     kept: ['mine'],
   },
@@ -61,11 +71,99 @@ const cases: Readonly<Record<string, Case>> = {
     script: 'echo 1 >same',
     after: { same: '1\n' },
   },
-  'a renamed input arrives under its new name': {
+  'a renamed input has only its new name, and the old content is kept': {
     before: { a: '1' },
     flags: '--input a',
     script: 'mv a b',
+    after: { b: '1' },
+    kept: ['1'],
+  },
+  'the removals in a synced directory take effect': {
+    before: { 'old/a': '1', 'old/deep/b': '2', stays: '3', file: '4' },
+    flags: '--sync --output .',
+    script: 'rm -r old file; mkdir file; echo 5 >file/x',
+    after: { stays: '3', 'file/x': '5\n' },
+    kept: ['1', '2', '4'],
+  },
+  'a task that fails removes nothing': {
+    before: { a: '1' },
+    flags: '--input a',
+    script: 'mv a b; exit 3',
     after: { a: '1', b: '1' },
+  },
+  'a result does not replace a file that its task did not receive': {
+    before: { db: 'rows', a: '1' },
+    flags: '--input a',
+    script: 'echo row >"$(echo db)"; mv a b',
+    after: { db: 'rows', a: '1', b: '1' },
+    aside: ['row\n'],
+    fails: true,
+    notice: /did not update db, because the task did not receive .*\.muster\/set-aside\//,
+  },
+  'it does if the file is declared': {
+    before: { db: 'rows' },
+    flags: '--output d?',
+    script: 'echo row >"$(echo db)"',
+    after: { db: 'row\n' },
+    kept: ['rows'],
+  },
+  'a result does not undo an edit that was made meanwhile': {
+    before: { a: '1\n' },
+    flags: '--input a',
+    script: 'echo 2 >>a',
+    edits: { a: 'edited' },
+    after: { a: 'edited' },
+    aside: ['1\n2\n'],
+    fails: true,
+    notice: /did not update a, because the local file has changed since it was sent/,
+  },
+  'nor does a removal': {
+    before: { a: '1' },
+    flags: '--input a',
+    script: 'rm a',
+    edits: { a: 'edited' },
+    after: { a: 'edited' },
+    fails: true,
+  },
+  'under --sync, a result that meets an ignored file is set aside': {
+    before: { '.gitignore': '*.o', 'a.o': 'mine' },
+    flags: '--sync --output .',
+    script: 'echo new >"$(echo a).o"',
+    after: { '.gitignore': '*.o', 'a.o': 'mine' },
+    aside: ['new\n'],
+    notice: /did not update a\.o/,
+  },
+  'a command replaces its own earlier result, and only the last one is kept': {
+    before: {},
+    script: 'head -c 9 /dev/urandom >"$(echo random)"',
+    isRepeated: true,
+    after: {},
+  },
+  'a hidden file that was sent can be edited': {
+    before: { '.settings': '1\n' },
+    flags: '--input .settings',
+    script: 'echo 2 >.settings',
+    after: { '.settings': '2\n' },
+    kept: ['1\n'],
+  },
+  'a replacement keeps its mode, apart from what the task has changed': {
+    before: { secret: '1', tool: '2' },
+    flags: '--sync --output .',
+    script: 'echo 3 >secret; chmod +x tool; mkdir -m 700 keys; : >keys/k; chmod 600 keys/k',
+    after: { secret: '3\n', tool: '2', 'keys/k': '' },
+    modes: {
+      secret: [0o600, 0o600],
+      tool: [0o644, 0o755],
+      keys: [null, 0o700],
+      'keys/k': [null, 0o600],
+    },
+    kept: ['1'],
+  },
+  'a pattern can exclude characters': {
+    before: {},
+    flags: '--output [^a]*.txt',
+    script: ': >a.txt; : >b.txt',
+    after: { 'b.txt': '' },
   },
   'an output that equals its input does not undo a later edit': {
     before: { 'src/a': '1\n', 'src/b': '1\n', 'src/c': '1\n' },
@@ -90,19 +188,19 @@ const cases: Readonly<Record<string, Case>> = {
     after: { target: '1\n' },
     touched: 'target',
   },
-  'an undeclared file does not pass through a link': {
+  'a result passes through a link that the user has made': {
     before: { 'real/x': 'mine' },
     links: { out: 'real' },
-    script: 'mkdir -p out; echo 1 >out/x',
-    after: { 'real/x': 'mine', 'out/x': 'mine', out: '-> real' },
-    notice: /did not save out\/x, because the path has a symbolic link/,
+    script: 'mkdir -p "$(echo out)"; echo 1 >out/y',
+    after: { 'real/x': 'mine', 'real/y': '1\n', 'out/x': 'mine', 'out/y': '1\n', out: '-> real' },
   },
   'an undeclared file does not land directly in the home directory': {
     before: {},
     isHome: true,
     script: 'mkdir sub; echo 1 >sub/x; echo 2 >top',
     after: { 'sub/x': '1\n' },
-    notice: /did not save top, because it would be directly in the home/,
+    notice: /did not update top, because it would be directly in the home/,
+    fails: true,
   },
   'a declared file does': {
     before: {},
@@ -116,27 +214,27 @@ const cases: Readonly<Record<string, Case>> = {
 const python = 'import muster, sys; muster.connect().tasks.get(sys.argv[1]).download()';
 const typescript = `import { connect, downloadOutputs } from '${root}/src/client/client.ts';
 const client = await connect();
-const { replacedIn, withheld } = await downloadOutputs(client, process.argv.at(-1));
+const { replacedIn, withheld } = await downloadOutputs(client, process.argv.at(-1)).finally(() => client.close());
 for (const place of replacedIn) console.error('the earlier content is in ' + place + '/');
-for (const { path, reason } of withheld) console.error('did not save ' + path + ', because ' + reason);
-await client.close();`;
+for (const { path, reason } of withheld) console.error('did not update ' + path + ', because ' + reason);`;
 
-/** Each resolves with what it has printed on stderr. */
-type Interface = (one: Case, directory: string, env: Tree) => Promise<string>;
+interface Ending {
+  readonly code: number | null;
+  readonly stderr: string;
+}
+type Interface = (one: Case, directory: string, env: Tree) => Promise<Ending>;
 
 const cli = async (directory: string, env: Tree, ...args: string[]) =>
   await runCli(args, optionsIn(directory, env));
 const flagsOf = ({ flags }: Case) => flags?.split(' ') ?? [];
 
-function later(
-  download: (id: string, directory: string, env: Tree) => Promise<{ stderr: string }>,
-): Interface {
+function later(download: (id: string, directory: string, env: Tree) => Promise<Ending>): Interface {
   return async (one, directory, env) => {
     const args = ['run', '--detach', ...flagsOf(one), 'sh', '-c', one.script];
     const id = (await succeed(directory, ...args)).stdout.trim();
     await muster(directory, 'tasks', 'wait', id);
     writeTree(directory, one.edits ?? {});
-    return (await download(id, directory, env)).stderr;
+    return await download(id, directory, env);
   };
 }
 
@@ -145,15 +243,17 @@ const program = (file: string, ...args: string[]) =>
     promisify(execFile)(file, [...args, id], {
       cwd,
       env: { ...cliEnvironment(optionsIn(cwd, env)), PYTHONPATH: join(root, 'clients/python') },
-    }),
+    }).then(
+      ({ stderr }) => ({ code: 0, stderr }),
+      (error: unknown) => ({ code: 1, stderr: String(error) }),
+    ),
   );
 
 const interfaces: Readonly<Record<string, Interface>> = {
   run: async (one, directory, env) =>
-    (await cli(directory, env, 'run', ...flagsOf(one), 'sh', '-c', one.script)).stderr,
+    await cli(directory, env, 'run', ...flagsOf(one), 'sh', '-c', one.script),
   map: async (one, directory, env) =>
-    (await cli(directory, env, 'map', ...flagsOf(one), `: {}; ${one.script}`, ':::', 'item'))
-      .stderr,
+    await cli(directory, env, 'map', ...flagsOf(one), `: {}; ${one.script}`, ':::', 'item'),
   fetch: later((id, directory, env) => cli(directory, env, 'fetch', id)),
   Python: program('python3', '-B', '-c', python),
   TypeScript: program(process.execPath, '--eval', typescript),
@@ -169,12 +269,24 @@ for (const [rule, one] of Object.entries(cases))
       for (const [path, target] of Object.entries(one.links ?? {}))
         fs.symlinkSync(target, join(directory, path));
       if (one.touched) fs.utimesSync(join(directory, one.touched), 1000, 1000);
+      for (const [path, [mode]] of Object.entries(one.modes ?? {}))
+        if (mode !== null) fs.chmodSync(join(directory, path), mode);
+      for (const _ of one.isRepeated ? [1, 2] : []) await deliver(one, directory, {});
       const config = { XDG_CONFIG_HOME: project() };
-      const stderr = await deliver(
+      const { code, stderr } = await deliver(
         one,
         directory,
         one.isHome ? { HOME: directory, ...config } : {},
       );
+      if (!one.script.includes('exit'))
+        assert.equal(code !== 0, one.fails ?? false, `${name}: ${stderr}`);
+      if (one.isRepeated) {
+        assert.equal(keptIn(directory).length, 1, name);
+        continue;
+      }
+      for (const [path, [, mode]] of Object.entries(one.modes ?? {}))
+        assert.equal(fs.statSync(join(directory, path)).mode & 0o777, mode, `${name}: ${path}`);
+      assert.deepEqual(keptIn(directory, 'set-aside'), one.aside ?? [], name);
       assert.deepEqual(readTree(directory), one.after, `${name}: ${stderr}`);
       assert.deepEqual(keptIn(directory), one.kept ?? [], name);
       if (one.touched) assert.ok(fs.statSync(join(directory, one.touched)).mtimeMs > 1e6, name);
@@ -222,4 +334,26 @@ test('an input directory stops at secrets and at links that leave it', async () 
   );
   writeTree(directory, { 'app/.musterignore': 'keys\n!.env\n' });
   assert.equal((await succeed(directory, ...list)).stdout, '.env\n.musterignore\nmain\n');
+});
+
+test('the additions of items to one file are joined in the order of the list', async () => {
+  const directory = project({ sums: 'start\n' });
+  const script = 'sleep 0.{}; echo {} >>sums';
+  await succeed(directory, 'map', script, ':::', '6', '3', '1', '1');
+  assert.deepEqual(readTree(directory), { sums: 'start\n6\n3\n1\n1\n' });
+});
+
+test('an item that fails does not replace its own file', async () => {
+  const directory = project({ a: '1\n' });
+  assert.equal((await muster(directory, 'map', 'echo 2 >>{}; touch b; false', ':::', 'a')).code, 1);
+  assert.deepEqual(readTree(directory), { a: '1\n', b: '' });
+});
+
+test('a batch with a common scratch file is up to date after its first run', async () => {
+  const directory = project({ a: '1', b: '2' });
+  const args = ['map', '--reuse', '-j1', 'sleep 0.3; cat {} >log; cat {} >{}.out', ':::', 'a', 'b'];
+  await succeed(directory, ...args);
+  const tree = readTree(directory);
+  assert.match((await succeed(directory, ...args)).stderr, /2 of 2 items are up to date/);
+  assert.deepEqual(readTree(directory), tree);
 });

@@ -1,11 +1,21 @@
 /** Saves the outputs of one task or job array in a local directory. README.md lists the rules. */
 
-import { join } from 'node:path/posix';
+import { hash } from 'node:crypto';
+import { rmSync } from 'node:fs';
+import { dirname, join } from 'node:path/posix';
+import { Readable } from 'node:stream';
 import type { FetchedFiles } from '../../core/tasks/api/files.ts';
-import type { TaskView } from '../../core/tasks/api/tasks.ts';
-import { isByProduct } from '../../domain/tasks/changed-files.ts';
-import { entriesOf, isRegularFile, unchangedTest } from '../../domain/tasks/file-tree.ts';
+import { isByProduct, isMachineLocal, isProtected } from '../../domain/tasks/changed-files.ts';
+import {
+  entriesOf,
+  isRegularFile,
+  type Link,
+  unchangedTest,
+} from '../../domain/tasks/file-tree.ts';
+import { directoryFingerprint, fingerprintOf } from '../../domain/tasks/originals.ts';
+import { isRelativePath } from '../../domain/tasks/spec.ts';
 import { localPath } from '../../lib/byte-names.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { matchesPatterns } from '../../lib/glob.ts';
 import {
@@ -20,9 +30,13 @@ import {
 } from '../files.ts';
 import type { Download, MusterClient } from '../muster-client.ts';
 import { isOwnDirectory } from '../own-directory.ts';
+import { Additions } from './additions.ts';
 import { Clashes } from './clashes.ts';
+import { DeliveredFiles } from './delivered-files.ts';
 import { LocalDirectory } from './local-directory.ts';
+import { merge } from './merge.ts';
 import { type Selection, selectOutputs } from './selection.ts';
+import { type EndedTask, TaskChanges } from './task-changes.ts';
 
 export interface DeliveryOptions {
   readonly selection: Selection;
@@ -32,7 +46,11 @@ export interface DeliveryOptions {
   readonly subdirectory?: string | undefined;
   /** The task's index in its job array. Without a `subdirectory`, its files may clash with other items'. */
   readonly index?: number | undefined;
-  /** The files that the item has appended to. They clash with those of other items even if equal. */
+  /** The values of the task's item. */
+  readonly values?: readonly string[] | undefined;
+  /** Follows no symbolic link, because other users can write to the directory. */
+  readonly isShared?: boolean | undefined;
+  /** The files that the item has appended to. The additions of all items are joined. */
   readonly appended?: readonly string[] | undefined;
   /** Leaves out a file that has been saved in another way. */
   readonly except?: ((path: string) => boolean) | undefined;
@@ -40,16 +58,66 @@ export interface DeliveryOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** A change that was not applied, although the selection covers it. */
+export interface Withheld {
+  readonly path: string;
+  readonly reason: string;
+  /** False for a by-product, and for a result that is not meant to replace the local file. */
+  readonly isFailure: boolean;
+  /** The directory in which the result was set aside, if it was. */
+  readonly savedIn?: string;
+}
+
 /** Paths are relative to the directory, and escaped as in byte-names.ts. */
 export interface Delivered {
   readonly files: { readonly path: string; readonly sha256: string }[];
-  /** The outputs that were not saved, although the selection covers them. */
-  readonly withheld: { readonly path: string; readonly reason: string }[];
+  /** The outputs that equal what the task received, and so were not written. */
+  readonly present: { readonly path: string; readonly sha256: string }[];
+  readonly removed: string[];
+  /** The files to which the item's addition is written by the next `confirm`. */
+  readonly appended: string[];
+  readonly withheld: Withheld[];
   /** Describes the symbolic links that were not created. */
   readonly skippedLinks: string[];
   /** A NOT_FOUND error for each output that neither the cluster nor the directory has. */
   readonly missing: unknown[];
 }
+
+export const nothingDelivered = (): Delivered => ({
+  files: [],
+  present: [],
+  removed: [],
+  appended: [],
+  withheld: [],
+  skippedLinks: [],
+  missing: [],
+});
+
+/** Describes some changes that were withheld for the same reason, by the first of them. */
+export function describeWithheld(
+  { path, reason, savedIn }: Withheld,
+  count: number,
+  directory: string,
+): string {
+  const others = count > 1 ? ` and ${counted(count - 1, 'other file')}` : '';
+  const place =
+    savedIn === undefined ? '' : `; the task’s version is in ${join(directory, savedIn)}`;
+  return `did not update ${path}${others}, because ${reason}${place}`;
+}
+
+/** The state of one call that saves files. */
+interface Transfer extends DeliveryOptions {
+  readonly delivered: Delivered;
+  /** Undefined for files that are not outputs. The user has requested those, so they replace local ones. */
+  readonly changes: TaskChanges | undefined;
+  readonly followsLinks: boolean;
+}
+
+const hidden = (path: string): Withheld => ({
+  path,
+  reason: 'the path is hidden',
+  isFailure: false,
+});
 
 /** Whether a file, or the entry at a position of an archive, equals an input of the task. */
 type IsUnchanged = (entry: SavedFile, position?: number) => boolean;
@@ -57,31 +125,47 @@ type IsUnchanged = (entry: SavedFile, position?: number) => boolean;
 export class Delivery {
   readonly directory: LocalDirectory;
   readonly clashes: Clashes;
+  readonly #id: string;
+  readonly #delivered: DeliveredFiles;
+  readonly #additions = new Additions();
+  /** The fingerprints of the joined files and the links that this object has written. */
+  readonly #joined = new Map<string, string>();
   readonly #unconfirmed: FetchedFiles[] = [];
 
   /** @param directory It must exist. */
   constructor(directory: string, id: string) {
     this.directory = new LocalDirectory(directory, id);
     this.clashes = new Clashes(this.directory, id);
+    this.#id = id;
+    this.#delivered = new DeliveredFiles(this.directory.root);
   }
 
-  /** Saves the stored outputs of a task. Call `confirm` afterwards. */
-  async saveTask(
-    {
-      id,
-      outputs,
-      output_metadata: metadata,
-    }: Pick<TaskView, 'id' | 'outputs' | 'output_metadata'>,
-    options: DeliveryOptions,
-  ): Promise<Delivered> {
+  /** Merges the changes of a task into the directory. Call `confirm` afterwards. */
+  async saveTask(task: EndedTask, options: DeliveryOptions): Promise<Delivered> {
+    const { id, outputs, output_metadata: metadata } = task;
+    const delivered = nothingDelivered();
+    const transfer: Transfer = {
+      ...options,
+      delivered,
+      changes: new TaskChanges(this.directory, this.#delivered, task, options.values),
+      followsLinks:
+        this.directory.isCurrent &&
+        !options.isShared &&
+        !task.is_untrusted &&
+        task.is_owner !== false,
+    };
     const isMarked = unchangedTest(metadata?.unchanged);
     const unchanged = new Set(outputs.flatMap(({ path }, at) => (isMarked(at) ? path : [])));
     const { files } = selectOutputs(entriesOf(outputs, metadata), options.selection);
-    const { delivered, whole } = await this.#save(files, options, ({ path }, position) =>
+    await this.#remove('displaced', transfer);
+    const whole = await this.#save(files, transfer, ({ path }, position) =>
       position === undefined ? unchanged.has(path) : isMarked(position),
     );
-    const positions = outputs.flatMap(({ sha256 }, at) => (whole.has(sha256) ? at : []));
     const isMissing = delivered.missing.length > 0;
+    // A removal may be half of a rename.
+    if (!isMissing && !delivered.withheld.some(({ isFailure }) => isFailure))
+      await this.#remove('removed', transfer);
+    const positions = outputs.flatMap(({ sha256 }, at) => (whole.has(sha256) ? at : []));
     if (positions.length > 0 || isMissing)
       this.#unconfirmed.push({ id, outputs: positions, ...(isMissing && { is_missing: true }) });
     return delivered;
@@ -89,52 +173,135 @@ export class Delivery {
 
   /** Saves files that are not outputs, such as those of a checkpoint. An archive has `packed_files`. */
   async save(entries: readonly SavedFile[], options: DeliveryOptions): Promise<Delivered> {
-    return (await this.#save(entries, options, () => false)).delivered;
+    const delivered = nothingDelivered();
+    await this.#save(
+      entries,
+      { ...options, delivered, changes: undefined, followsLinks: false },
+      () => false,
+    );
+    return delivered;
   }
 
   /**
    * Flushes the saved files, and then reports the outputs of up to 100 tasks as fetched. If the report is
-   * lost, the cluster only keeps them longer.
+   * lost, the cluster only keeps them longer. Resolves with the joined files that met a conflict.
    */
-  async confirm(client: Pick<MusterClient, 'confirmFetched'>): Promise<void> {
+  async confirm(client: Pick<MusterClient, 'confirmFetched'>): Promise<readonly Withheld[]> {
     const tasks = this.#unconfirmed.splice(0);
+    const conflicts = await this.#saveAdditions();
     await this.directory.flush();
-    if (tasks.length > 0) await client.confirmFetched(tasks).catch(() => {});
+    await this.#delivered.save();
+    if (tasks.length > 0 && conflicts.length === 0)
+      await client.confirmFetched(tasks).catch(() => {});
+    return conflicts;
   }
 
-  async #save(entries: readonly SavedFile[], options: DeliveryOptions, isUnchanged: IsUnchanged) {
-    const { selection, subdirectory = '', onBytes, signal } = options;
+  async #saveAdditions(): Promise<readonly Withheld[]> {
     const { directory } = this;
-    const delivered: Delivered = { files: [], withheld: [], skippedLinks: [], missing: [] };
-    /** The hashes of the outputs of which the directory now has a complete copy. */
+    const conflicts: Withheld[] = [];
+    for (const { path, content, original } of this.#additions.grown()) {
+      const sha256 = hash('sha256', content);
+      const result = fingerprintOf({ sha256 });
+      const place: Place = async (downloaded, target) => {
+        const local = await directory.fingerprintAt(path, { followsLink: true });
+        const earlier = this.#delivered.entries.get(path);
+        const isOwnResult = earlier?.source === this.#id && earlier.fingerprint === local;
+        const change = { original: original?.fingerprint, result, local, isOwnResult };
+        if (merge(directory.isCurrent ? change : { ...change, original: local }) !== 'write') {
+          const savedIn = await directory.setAside(downloaded, path, this.#id);
+          const reason = 'the local file has changed since it was sent';
+          return void conflicts.push({ path, reason, isFailure: true, savedIn });
+        }
+        const isSuperseded = local !== undefined && this.#joined.get(path) === local;
+        await directory.replace(downloaded, target, path, sha256, { isSuperseded });
+        this.#joined.set(path, result);
+        this.#delivered.add({
+          path,
+          fingerprint: result,
+          source: this.#id,
+          keys: [],
+          ended_at: '',
+        });
+      };
+      const file = { path, sha256, size_bytes: content.length };
+      // `#verdictOn` has refused any link that must not be followed.
+      await saveOutput(async () => Readable.from([content]), file, directory.root, {
+        place,
+        followsLinks: true,
+      });
+    }
+    return conflicts;
+  }
+
+  /** Applies the removals of one kind, children first. */
+  async #remove(fate: 'removed' | 'displaced', transfer: Transfer): Promise<void> {
+    const { changes, selection, subdirectory = '', followsLinks, delivered } = transfer;
+    const { directory } = this;
+    if (!changes?.originals || !directory.isCurrent || subdirectory !== '') return;
+    const originals = [...changes.originals.values()].filter((it) => it.fate === fate);
+    for (const { path, fingerprint } of originals.sort((a, b) => (a.path < b.path ? 1 : -1))) {
+      const isSelected = selection.takesChanges || isNamed(selection, path);
+      if (!isSelected || !isRelativePath(path) || isMachineLocal(path)) continue;
+      const isDirectory = fingerprint === directoryFingerprint;
+      const { verdict, reason } = await changes.decide({ path }, undefined, false);
+      // The entry that has displaced the original is in place after an earlier download.
+      if (verdict === 'skip' || (verdict === 'conflict' && (isDirectory || fate === 'displaced')))
+        continue;
+      const parent = { path: dirname(path), size_bytes: 0, directory: true };
+      const refusal =
+        verdict === 'conflict'
+          ? reason
+          : directory.refusalOf(parent.path, parent, { followsLinks });
+      if (refusal !== undefined) {
+        delivered.withheld.push({
+          path,
+          reason: `the task removed it, but ${refusal}`,
+          isFailure: true,
+        });
+        continue;
+      }
+      await directory.remove(path);
+      if (!isDirectory) delivered.removed.push(path);
+    }
+  }
+
+  /** Resolves with the hashes of the outputs of which the directory now has a complete copy. */
+  async #save(entries: readonly SavedFile[], transfer: Transfer, isUnchanged: IsUnchanged) {
+    const { selection, subdirectory = '', onBytes, signal, delivered, followsLinks } = transfer;
+    const { directory } = this;
     const whole = new Set<string | undefined>();
     let omittedCount = 0;
     const isWanted = (entry: SavedFile, position?: number) => {
-      const verdict = this.#verdictOn(entry, isUnchanged(entry, position), options);
+      const verdict = this.#verdictOn(entry, isUnchanged(entry, position), transfer);
       if (typeof verdict === 'object' && !entry.directory) delivered.withheld.push(verdict);
-      if (verdict === 'present')
-        directory.touch(join(subdirectory, entry.path), entry.modified_at_ms ?? 0);
+      if (verdict === 'present') {
+        const path = join(subdirectory, entry.path);
+        directory.touch(path, entry.modified_at_ms ?? 0);
+        if (isRegularFile(entry) && entry.sha256)
+          delivered.present.push({ path, sha256: entry.sha256 });
+      }
       if (verdict !== 'save' && verdict !== 'present' && !entry.directory) omittedCount += 1;
       return verdict === 'save';
     };
     if (subdirectory !== '' && entries.length > 0)
       await directoryFor(directory.root, `${subdirectory}/entry`);
     const root = join(directory.root, subdirectory);
-    const place = this.#placer(options, delivered);
+    const place = this.#placer(transfer, () => (omittedCount += 1));
     const layout = new LayoutWriter(
       root,
       (path) => isNamed(selection, path) || (takesOthers(selection) && !isByProduct(path)),
-      (path, at) => directory.keep(join(subdirectory, path), at),
+      { followsLinks, beforeLink: (link, at) => this.#beforeLink(link, at, transfer) },
     );
     for (const entry of entries)
       if (!isRegularFile(entry) && isWanted(entry)) await layout.add(entry);
     for (const file of entries.filter(isRegularFile)) {
-      const open = () => options.read(file.path);
+      const open = () => transfer.read(file.path);
       const omittedBefore = omittedCount;
+      const options = { place, onBytes, signal, followsLinks };
       try {
         if (file.packed_files !== undefined)
-          await saveOutputs(open, file, root, { isWanted, layout, place, onBytes, signal });
-        else if (isWanted(file)) await saveOutput(open, file, root, { place, onBytes, signal });
+          await saveOutputs(open, file, root, { ...options, isWanted, layout });
+        else if (isWanted(file)) await saveOutput(open, file, root, options);
         if (omittedCount === omittedBefore) whole.add(file.sha256);
       } catch (error) {
         if (toMusterError(error).code !== 'NOT_FOUND') throw error;
@@ -148,44 +315,112 @@ export class Delivery {
       }
     }
     delivered.skippedLinks.push(...(await layout.finish()));
-    return { delivered, whole };
+    return whole;
   }
 
+  /** Decides whether an entry may be saved at its path at all, whatever the content of the local file. */
   #verdictOn(
     entry: SavedFile,
     isUnchanged: boolean,
-    { selection, subdirectory = '', except }: DeliveryOptions,
-  ): 'save' | 'present' | 'unselected' | Delivered['withheld'][number] {
+    { selection, subdirectory = '', except, changes, followsLinks, appended }: Transfer,
+  ): 'save' | 'present' | 'unselected' | Withheld {
     const { directory } = this;
     // `join` would resolve a `..` from a hostile node, which the step that saves the file rejects.
     const path = subdirectory === '' ? entry.path : `${subdirectory}/${entry.path}`;
     const isOther = !isNamed(selection, entry.path);
     if (except?.(entry.path) || (isOther && !takesOthers(selection))) return 'unselected';
-    if (isOwnDirectory(path.split('/', 1).join())) return { path, reason: 'the path is hidden' };
+    if (isOwnDirectory(path.split('/', 1).join())) return hidden(path);
     // The user may have edited the local file since it was sent.
     if (isUnchanged && directory.isCurrent && directory.has(path)) return 'present';
-    if (!isOther) return 'save';
-    const reason = selection.takesChanges ? directory.refusalOf(path, entry) : 'it exists already';
-    if (reason === undefined) return 'save';
-    const isNew = selection.takesNew && !entry.path.startsWith('.') && !directory.has(path);
-    return isNew ? 'save' : { path, reason };
+    if (!isOther && !appended?.includes(path)) return 'save';
+    const isSent = Boolean(changes?.originals?.has(path)) && directory.has(path);
+    const isNew = selection.takesNew && !isProtected(entry.path) && !directory.has(path);
+    if (isOther && !isNew && (isSent ? isMachineLocal : isByProduct)(entry.path))
+      return hidden(path);
+    const reason =
+      selection.takesChanges || !isOther
+        ? directory.refusalOf(path, entry, { followsLinks, isSent: isSent || !isOther })
+        : 'it exists already';
+    return reason === undefined || isNew ? 'save' : { path, reason, isFailure: true };
   }
 
-  #placer({ subdirectory, index, appended = [] }: DeliveryOptions, { files }: Delivered): Place {
+  async #beforeLink(link: Link, place: string | Buffer, transfer: Transfer): Promise<boolean> {
+    const { changes, selection, subdirectory = '', delivered } = transfer;
+    const path = join(subdirectory, link.path);
+    const result = fingerprintOf({ link: link.target });
+    const decision = await changes?.decide(
+      { path, taskPath: link.path },
+      result,
+      isNamed(selection, link.path),
+    );
+    // The items of a job array may all move one link, such as `latest`.
+    if (decision && decision.verdict !== 'write' && !this.#joined.has(path)) {
+      delivered.withheld.push({
+        path,
+        reason: decision.reason,
+        isFailure: decision.verdict === 'conflict',
+      });
+      return false;
+    }
+    await this.directory.keep(path, place);
+    this.#joined.set(path, result);
+    if (this.directory.isCurrent) changes?.remember(path, result);
+    return true;
+  }
+
+  /** @param onConflict Called for a file that the cluster must keep, because it is only set aside. */
+  #placer(transfer: Transfer, onConflict: () => void): Place {
+    const { subdirectory, index, appended = [], selection, changes, delivered } = transfer;
+    const { directory, clashes } = this;
+    const isItem = index !== undefined && subdirectory === undefined;
     return async (downloaded, target, file) => {
       const sha256 = file.sha256 ?? (await hashFile(downloaded)).sha256;
+      const result = fingerprintOf({ sha256 });
       let path = join(subdirectory ?? '', file.path);
-      if (index === undefined || subdirectory !== undefined)
-        await this.directory.replace(downloaded, target, path, sha256);
+      const original = changes?.originals?.get(file.path);
+      const isAppended = appended.includes(path);
+      if (
+        isItem &&
+        isAppended &&
+        changes?.originals &&
+        this.#additions.add(index, downloaded, file, original)
+      ) {
+        rmSync(downloaded);
+        return void delivered.appended.push(path);
+      }
+      const decision =
+        isItem && clashes.has(path)
+          ? undefined
+          : await changes?.decide(
+              { path, taskPath: file.path },
+              result,
+              isNamed(selection, file.path),
+            );
+      if (changes && decision && decision.verdict !== 'write') {
+        const isFailure = decision.verdict === 'conflict';
+        const savedIn = await directory.setAside(
+          downloaded,
+          path,
+          isFailure ? changes.source : 'latest',
+        );
+        if (isFailure) onConflict();
+        return void delivered.withheld.push({ path, reason: decision.reason, isFailure, savedIn });
+      }
+      const replacement = {
+        modes: { original: original?.mode ?? 0o644, result: file.mode ?? 0o644 },
+        isSuperseded: decision?.isSuperseded ?? false,
+      };
+      if (!isItem) await directory.replace(downloaded, target, path, sha256, replacement);
       else
-        path = await this.clashes.place(
+        path = await clashes.place(
           index,
           downloaded,
           target,
           { path, sha256 },
-          appended.includes(path),
+          { ...replacement, isAppended },
         );
-      files.push({ path, sha256 });
+      if (directory.isCurrent || transfer.isShared) changes?.remember(path, result);
+      delivered.files.push({ path, sha256 });
     };
   }
 }

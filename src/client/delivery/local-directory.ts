@@ -1,25 +1,38 @@
 /**
- * The directory that receives results. Nothing in it is replaced before it has been kept in
- * `.muster/replaced/ID`, where `ID` names the task or job array.
+ * The directory that receives results. Nothing in it is replaced or removed before it has been kept below
+ * `.muster/replaced`, in a directory that is named after the task or job array.
  */
 import * as fs from 'node:fs';
+import { readdir, rm, rmdir } from 'node:fs/promises';
 import { homedir } from 'node:os';
-import { dirname, join } from 'node:path/posix';
+import { dirname, join, relative, resolve } from 'node:path/posix';
 import { promisify } from 'node:util';
-import { isByProduct } from '../../domain/tasks/changed-files.ts';
-import { localPath } from '../../lib/byte-names.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { fingerprintOf } from '../../domain/tasks/originals.ts';
+import { localPath, textOfName } from '../../lib/byte-names.ts';
 import { isWindows, withSlashes } from '../../lib/operating-system.ts';
 import { forEachConcurrently } from '../../lib/slots.ts';
 import { directoryFor, hashFile, type SavedFile } from '../files.ts';
 import { ownDirectoryIn } from '../own-directory.ts';
+import { replacementModeOf } from './merge.ts';
 
 type NativePath = string | Buffer;
 
 /** What was at a path before a result: nothing, the same content, or what is now kept at this path. */
 export type Earlier = 'absent' | 'equal' | { readonly keptAt: string };
 
+export interface Replacement {
+  /** The modes of the file as the task received it, and as it left it. */
+  readonly modes?: { readonly original: number; readonly result: number };
+  /** Of the earlier content, keep only this version, and none that is older. */
+  readonly isSuperseded?: boolean;
+}
+
 /** Concurrent flushes share the commits of the file system's journal. */
 const concurrentFlushes = 32;
+const removedSuffix = '-removed';
+/** A directory with one of these files is a cache or a Python environment. */
+export const cacheMarks = ['CACHEDIR.TAG', 'pyvenv.cfg', 'conda-meta'];
 const fsync = promisify(fs.fsync);
 
 /** Creates Muster's own directory in `directory`, hidden from Git, and resolves with its path. */
@@ -35,9 +48,14 @@ export class LocalDirectory {
   readonly root: string;
   /** Whether this is the current directory, from which inputs are sent. */
   readonly isCurrent: boolean;
+  readonly #own: string;
   readonly #replaced: string;
   /** The files that this object has kept, relative to the root. */
   readonly #kept = new Set<string>();
+  /** The hash of the file that was examined last, so that it is read once. */
+  #examined: { readonly version: string; readonly sha256: string } | undefined;
+  #hasExpired = false;
+  removedCount = 0;
   readonly #unflushed = new Set<string>();
   readonly #home = realPathOf(homedir());
 
@@ -45,10 +63,11 @@ export class LocalDirectory {
   constructor(directory: string, id: string) {
     this.root = withSlashes(fs.realpathSync(directory));
     this.isCurrent = this.root === realPathOf('.');
-    this.#replaced = `${ownDirectoryIn(this.root)}/replaced/${id}`;
+    this.#own = ownDirectoryIn(this.root);
+    this.#replaced = `${this.#own}/replaced/${id}`;
   }
 
-  /** The number of replaced files, and the directories that hold them, relative to the root. */
+  /** The number of replaced and removed files, and the directories that hold them, relative to the root. */
   get replaced(): { readonly count: number; readonly directories: readonly string[] } {
     const directories = [...this.#kept].map((path) => path.split('/', 3).join('/'));
     return { count: this.#kept.size, directories: [...new Set(directories)] };
@@ -72,22 +91,72 @@ export class LocalDirectory {
     }
   }
 
-  /** Returns why an output that the user has not named must not be saved at this path, if it must not. */
-  refusalOf(path: string, entry: SavedFile): string | undefined {
-    if (isByProduct(path)) return 'the path is hidden';
+  /** Returns undefined if there is no entry. An entry that cannot be read equals nothing. */
+  async fingerprintAt(
+    path: string,
+    { followsLink }: { followsLink: boolean },
+  ): Promise<string | undefined> {
+    const local = localPath(this.root, path);
+    const own = statOf(local);
+    if (own === undefined) return undefined;
+    const found = (followsLink && own.isSymbolicLink() && statOf(local, true)) || own;
+    if (found.isDirectory()) return fingerprintOf({ directory: true });
+    if (found.isSymbolicLink()) {
+      // A snapshot has the relative form of a link that leads to one of its own files.
+      const written = textOfName(fs.readlinkSync(local, 'buffer')).replace(/(?<=.)\/$/, '');
+      const parent = dirname(join(this.root, path));
+      return fingerprintOf({ link: relative(parent, resolve(parent, written)) || '.' });
+    }
+    const sha256 = found.isFile() ? await this.#hashOf(local, found) : undefined;
+    return sha256 === undefined ? '?' : fingerprintOf({ sha256 });
+  }
+
+  async #hashOf(local: NativePath, found: fs.Stats): Promise<string | undefined> {
+    const version = `${found.dev} ${found.ino} ${found.size} ${found.mtimeMs} ${found.ctimeMs}`;
+    if (this.#examined?.version === version) return this.#examined.sha256;
+    const { sha256 } = await hashFile(local).catch(() => ({ sha256: undefined }));
+    this.#examined = sha256 === undefined ? undefined : { version, sha256 };
+    return sha256;
+  }
+
+  /** Whether a path is in a directory that a tool has marked as a cache or an environment. */
+  isInCache(path: string): boolean {
+    const parent = dirname(path);
+    return (
+      parent !== '.' &&
+      (cacheMarks.some((it) => this.has(`${parent}/${it}`)) || this.isInCache(parent))
+    );
+  }
+
+  /**
+   * Returns why an output that the user has not named must not be saved at this path, if it must not.
+   * @param options.isSent The task has received the file from this path.
+   */
+  refusalOf(
+    path: string,
+    entry: SavedFile,
+    { followsLinks = false, isSent = false } = {},
+  ): string | undefined {
     const names = path.split('/');
     let parent: NativePath = this.root;
+    let hasLink = false;
     for (let depth = 1; depth <= names.length; depth++) {
       const local = localPath(this.root, names.slice(0, depth).join('/'));
-      const found = statOf(local);
+      let found = statOf(local);
       if (found === undefined) break;
       const isLast = depth === names.length;
-      if (found.isSymbolicLink() && !(isLast && entry.link)) return 'the path has a symbolic link';
+      if (found.isSymbolicLink() && !(isLast && entry.link)) {
+        // Behind a link, the `..` in the target of another one would lead somewhere else.
+        found = followsLinks && !entry.link ? statOf(local, true) : undefined;
+        if (found === undefined) return 'the path has a symbolic link';
+        hasLink = true;
+      }
       if (found.isDirectory() !== (!isLast || entry.directory === true))
         return 'a local file or directory is in the way';
       if (!isLast) parent = local;
     }
-    if (!entry.directory && join(this.root, dirname(path)) === this.#home)
+    const place = join(this.root, dirname(path));
+    if (!entry.directory && !isSent && (hasLink ? realPathOf(place) : place) === this.#home)
       return 'it would be directly in the home directory';
     return isWritable(parent) ? undefined : 'the directory is not writable';
   }
@@ -98,34 +167,98 @@ export class LocalDirectory {
     target: NativePath,
     path: string,
     sha256: string,
+    { modes, isSuperseded = false }: Replacement = {},
   ): Promise<Earlier> {
     const found = statOf(target);
     const isEqual =
       found?.isFile() &&
       found.size === fs.statSync(downloaded).size &&
-      (await hashFile(target).catch(() => undefined))?.sha256 === sha256;
-    const earlier = isEqual ? 'equal' : await this.keep(path, target);
+      (await this.#hashOf(target, found)) === sha256;
+    const top =
+      isSuperseded && !isEqual ? await this.#vacate('replaced/earlier-results', path) : undefined;
+    const earlier = isEqual ? 'equal' : await this.keep(path, target, top);
+    if (found?.isFile()) passAccess(found, downloaded, modes);
     fs.renameSync(downloaded, target);
     this.#unflushed.add(path);
     return earlier;
   }
 
+  /** Removes a file or link, and keeps it for a limited time. A directory is removed only if it is empty. */
+  async remove(path: string): Promise<void> {
+    const local = localPath(this.root, path);
+    if (statOf(local)?.isDirectory()) return await rmdir(local).catch(() => {});
+    await this.#expire();
+    await this.keep(path, local, `${this.#replaced}${removedSuffix}`);
+    fs.rmSync(local);
+    this.removedCount += 1;
+  }
+
+  /**
+   * Moves a downloaded file that must not replace the local one. Resolves with the directory that has it.
+   * @param group Names that directory. An earlier file at the same path in it is deleted.
+   */
+  async setAside(downloaded: NativePath, path: string, group: string): Promise<string> {
+    await this.#expire();
+    const top = await this.#vacate(`set-aside/${group}`, path);
+    await this.#duplicate(downloaded, top, path, fs.lstatSync(downloaded));
+    fs.rmSync(downloaded);
+    this.#unflushed.add(`${top}/${path}`);
+    return top;
+  }
+
   /** Keeps the file or link at `place`, which the caller is about to replace. */
-  async keep(path: string, place: NativePath): Promise<Earlier> {
+  async keep(path: string, place: NativePath, first = this.#replaced): Promise<Earlier> {
     const found = statOf(place);
     if (found === undefined) return 'absent';
-    await createOwnDirectory(this.root);
-    let top = this.#replaced;
+    let top = first;
     // After a retry, the same work can replace a file again.
     for (let number = 2; !isFree(localPath(this.root, `${top}/${path}`)); number++)
-      top = `${this.#replaced}-${number}`;
+      top = `${first}-${number}`;
+    const keptAt = `${top}/${path}`;
+    await this.#duplicate(place, top, path, found);
+    if (first.startsWith(this.#replaced)) this.#kept.add(keptAt);
+    return { keptAt };
+  }
+
+  async #duplicate(source: NativePath, top: string, path: string, found: fs.Stats): Promise<void> {
+    await createOwnDirectory(this.root);
     // The original may be in a private directory.
     fs.chmodSync(localPath(this.root, await directoryFor(this.root, `${top}/entry`)), 0o700);
-    const keptAt = `${top}/${path}`;
-    await directoryFor(this.root, keptAt);
-    if (!duplicate(place, localPath(this.root, keptAt), found)) await this.#flush([keptAt]);
-    this.#kept.add(keptAt);
-    return { keptAt };
+    await directoryFor(this.root, `${top}/${path}`);
+    if (!duplicate(source, localPath(this.root, `${top}/${path}`), found))
+      await this.#flush([`${top}/${path}`]);
+  }
+
+  /** Deletes what is in the way of a path, in a part of Muster's own directory. Resolves with that part. */
+  async #vacate(part: string, path: string): Promise<string> {
+    const top = `${this.#own}/${part}`;
+    const names = `${top}/${path}`.split('/');
+    for (let depth = 3; depth <= names.length; depth++) {
+      const inner = names.slice(0, depth).join('/');
+      const found = statOf(localPath(this.root, inner));
+      if (found === undefined) break;
+      // This throws if a link leads out of the directory.
+      await directoryFor(this.root, inner);
+      if (!found.isDirectory() || depth === names.length)
+        fs.rmSync(localPath(this.root, inner), { recursive: true });
+    }
+    return top;
+  }
+
+  /** Deletes the removed files and the results set aside whose time is over, once for each download. */
+  async #expire(): Promise<void> {
+    if (this.#hasExpired) return;
+    this.#hasExpired = true;
+    for (const part of ['replaced', 'set-aside']) {
+      const parent = `${this.root}/${this.#own}/${part}`;
+      if (realPathOf(parent) !== parent) continue;
+      for (const name of await readdir(parent).catch(() => [])) {
+        const { mtimeMs = Infinity } = statOf(`${parent}/${name}`) ?? {};
+        const isOld = mtimeMs < Date.now() - taskLimits.removedFilesKeptMs;
+        if (isOld && (part === 'set-aside' || name.includes(removedSuffix)))
+          await rm(`${parent}/${name}`, { recursive: true }).catch(() => {});
+      }
+    }
   }
 
   /** Undoes `replace`. Call this only when the result has a copy elsewhere. */
@@ -172,6 +305,20 @@ export class LocalDirectory {
 const codeOf = (error: unknown) =>
   error instanceof Error && 'code' in error ? String(error.code) : '';
 
+/** Gives a replacement the owner, the group and the mode of the file that it replaces. */
+function passAccess(found: fs.Stats, replacement: NativePath, modes: Replacement['modes']): void {
+  const { uid, gid, mode } = fs.statSync(replacement);
+  const { original = 0o644, result = mode & 0o100 ? 0o755 : 0o644 } = modes ?? {};
+  for (const owner of uid === found.uid && gid === found.gid ? [] : [-1, found.uid])
+    try {
+      fs.chownSync(replacement, owner, found.gid);
+    } catch {
+      // Only root may give a file away, and only a member may choose a group.
+    }
+  // The replacement was created under the umask.
+  fs.chmodSync(replacement, replacementModeOf({ original, result, local: found.mode }, mode));
+}
+
 /** Returns false if the content had to be copied, because the file system cannot link it. */
 function duplicate(source: NativePath, target: NativePath, found: fs.Stats): boolean {
   if (found.isSymbolicLink()) {
@@ -191,9 +338,9 @@ function duplicate(source: NativePath, target: NativePath, found: fs.Stats): boo
 }
 
 /** Returns undefined if the path cannot be examined. */
-function statOf(path: NativePath): fs.Stats | undefined {
+function statOf(path: NativePath, followsLink = false): fs.Stats | undefined {
   try {
-    return fs.lstatSync(path, { throwIfNoEntry: false });
+    return (followsLink ? fs.statSync : fs.lstatSync)(path, { throwIfNoEntry: false });
   } catch {
     return undefined;
   }

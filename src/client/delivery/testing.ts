@@ -24,9 +24,9 @@ export function readTree(directory: string, { withOwnFiles = false } = {}): Tree
   return Object.fromEntries(files.filter(([path]) => withOwnFiles || !path.startsWith('.muster/')));
 }
 
-/** Returns the contents of the files that have been kept before a result replaced them. */
-export function keptIn(directory: string): readonly string[] {
-  const replaced = join(directory, '.muster/replaced');
+/** Returns the contents of the files that have been kept in a part of Muster's own directory. */
+export function keptIn(directory: string, part = 'replaced'): readonly string[] {
+  const replaced = join(directory, '.muster', part);
   return fs.existsSync(replaced) ? Object.values(readTree(replaced)).toSorted() : [];
 }
 

@@ -28,6 +28,10 @@ const environmentName = /(^|\/)(__pycache__|node_modules)(\/|$)/;
 export const isMachineLocal = (path: string): boolean =>
   protectedName.test(path) || environmentName.test(path);
 
+/** Whether a file at this path could make a local program, such as Git or a shell, run a node's code. */
+export const isProtected = (path: string): boolean =>
+  path.startsWith('.') || protectedName.test(path);
+
 /**
  * Whether programs write such a file as a side effect, so that it is a result only if it is declared.
  * That includes the hidden entries at the top of a task's directory, but not those further down.

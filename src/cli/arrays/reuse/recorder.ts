@@ -36,7 +36,7 @@ export class Recorder {
     this.#hasResults = hasResults;
   }
 
-  /** Call this only for a completed item, all of whose files are at the paths where it wrote them. */
+  /** Call this only for a completed item, all of whose files have been saved. */
   add(result: JobArrayResultView, files: Delivered['files']): void {
     this.#hasResults ||= files.length > 0;
     if (result.stdout.size_bytes > stdoutBytesMax || this.#pending.length >= heldMax) return;
@@ -52,6 +52,26 @@ export class Recorder {
     for (const { result, results } of this.#pending.splice(0))
       entries.push(...(await this.#entriesOf(result, results)));
     await this.#record.append(entries);
+  }
+
+  /** Corrects the entries of results that a later clash has moved. Call this after the last `save`. */
+  async move(moves: readonly { readonly from: string; readonly to: string }[]): Promise<void> {
+    if (moves.length === 0) return;
+    const byPath = Map.groupBy(moves, ({ from }) => from);
+    const corrected: RecordEntry[] = [];
+    for (const entry of this.#record.read().values()) {
+      if (entry.recipe !== this.#plan.recipe || !entry.results.some(([it]) => byPath.has(it)))
+        continue;
+      const results: FileState[] = [];
+      for (const state of entry.results) {
+        const [path, , content] = state;
+        const to = byPath.get(path)?.[0]?.to;
+        const moved = to && (await this.#checker.check([to, '', content], this.#directory));
+        results.push(moved || state);
+      }
+      corrected.push({ ...entry, results });
+    }
+    await this.#record.append(corrected);
   }
 
   async #entriesOf(result: JobArrayResultView, results: readonly FileState[]) {

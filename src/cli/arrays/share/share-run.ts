@@ -237,7 +237,7 @@ export class ShareRun {
     local: Pick<ArrayFetchOptions, 'plan' | 'skipped'>,
   ): Promise<void> {
     const { outputDir: directory, keepOrder = false, failFast } = this.#options;
-    const fetching = { ...local, patterns: [], directory, observer: this.#tally };
+    const fetching = { ...local, patterns: [], directory, observer: this.#tally, isShared: true };
     const files = new ArrayDownload(this.#cli, this.#client, id, fetching);
     const { skipped } = local;
     const options = { files, stream, keepOrder, tagOf: this.#tagOf, ...(skipped && { skipped }) };

@@ -51,7 +51,9 @@ export class Tally implements DownloadObserver {
     const clashes = `${task.array}/`;
     this.#own.add(paths.map((path) => (path.startsWith(clashes) ? clashes : path)));
     this.cpuMs += task.usage?.cpu_ms ?? 0;
-    const isWhole = saved?.withheld.length === 0 && task.changed_files?.problem === undefined;
+    const isWhole =
+      saved?.withheld.every(({ isFailure }) => !isFailure) &&
+      task.changed_files?.problem === undefined;
     if (task.state === 'completed' && isWhole) this.#outcomes.set(keyOf(values), 'completed');
     else if (task.state !== 'completed' && task.state !== 'cancelled') this.fail(values);
   }
