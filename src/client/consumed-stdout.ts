@@ -1,5 +1,5 @@
 /** Reports a task's stdout as fetched when the caller has consumed all of it. */
-import { Readable } from 'node:stream';
+import type { Readable } from 'node:stream';
 import type { FetchedFiles } from '../core/tasks/api/files.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import type { FollowedEvent } from './follow.ts';
@@ -15,7 +15,13 @@ export function stdoutReports(id: string, readBytes: number): readonly FetchedFi
 }
 
 /** @param body It must begin at the first byte of the stream. */
-export function confirmingBody(body: Readable, id: string, confirm: Confirm): Readable {
+export async function confirmingBody(
+  body: Readable,
+  id: string,
+  confirm: Confirm,
+): Promise<Readable> {
+  // `muster run` loads this file, but needs no stream.
+  const streams = await import('node:stream');
   async function* chunks(): AsyncGenerator<Buffer> {
     let readBytes = 0;
     // Without an encoding, the body yields buffers.
@@ -26,7 +32,7 @@ export function confirmingBody(body: Readable, id: string, confirm: Confirm): Re
     for (const report of stdoutReports(id, readBytes)) await confirm(report).catch(() => {});
   }
   // Without a buffer, the generator continues only when the caller has taken the previous chunk.
-  const stream = Readable.from(chunks(), { objectMode: false, highWaterMark: 0 });
+  const stream = streams.Readable.from(chunks(), { objectMode: false, highWaterMark: 0 });
   return stream.once('close', () => body.destroy());
 }
 

@@ -16,9 +16,10 @@ from ._directory import is_own_file
 _SECRET_FILE = re.compile(
     r"(^|/)(\.env(\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?|id_(rsa|dsa|ecdsa|ed25519)(_sk)?"
     r"|\.(netrc|pypirc|pgpass|git-credentials)|\.aws/credentials|\.kube/config|\.docker/config\.json|huggingface/token"
+    r"|muster/clusters\.json|\.gnupg/.+"
     r"|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate))$"
 )
-_POSSIBLE_SECRET_FILE = re.compile(r"(\.(pem|key|npmrc|env|envrc)|(service[-_]?account|[-_]key)[^/]*\.json)$")
+_POSSIBLE_SECRET_FILE = re.compile(r"(\.(pem|key|npmrc|env|envrc)|(service[-_]?account|[-_]key)[^/]*\.json|(^|/)\.ssh/.+)$")
 _SECRET_CONTENT = re.compile(
     rb"PRIVATE KEY-----|https?://([^\s/@]{12,}|[^\s/@:]+:[^\s/@$]+)@|authorization: "
     rb"|(_auth|token|secret|password|api_?key)\w*=[^\s$]",
@@ -67,7 +68,7 @@ def scan(root: Path) -> Iterator[Path]:
             is_directory = not path.is_symlink() and path.is_dir()
             verdict = _decide(own, path, is_directory)
             is_ignored = not verdict and (is_tracked_only or _decide(git, path, is_directory) is False)
-            if path.name == ".git" or is_own_file(path.name):
+            if path.name in (".git", "__pycache__") or is_own_file(path.name):
                 continue
             if verdict is False or (is_ignored and path not in tracked):
                 continue
@@ -85,9 +86,9 @@ def is_sent(root: Path, name: str, is_followed_link: bool) -> bool:
 
     For those, a ``.musterignore`` in the directory decides instead, if it names them.
     """
-    if not (is_followed_link or has_secret_name(name) or name.endswith(_GIT_CONFIG)):
-        return True
     path = root.resolve() / name
+    if not (is_followed_link or has_secret_name(path.as_posix()) or name.endswith(_GIT_CONFIG)):
+        return True
     parents = [parent for parent in reversed(path.parents) if parent.is_relative_to(root.resolve())]
     verdict = _decide([rule for each in parents for rule in _rules(each / ".musterignore", each)], path, path.is_dir())
     if verdict is None and is_followed_link:
@@ -151,8 +152,8 @@ def _expression_of(token: str) -> str:
 
 
 def _reject_secret(path: Path, name: str) -> None:
-    is_certain = _SECRET_FILE.search(name)
-    is_possible = _POSSIBLE_SECRET_FILE.search(name) or name.endswith(_GIT_CONFIG)
+    is_certain = _SECRET_FILE.search(path.as_posix())
+    is_possible = _POSSIBLE_SECRET_FILE.search(path.as_posix()) or name.endswith(_GIT_CONFIG)
     if not (is_certain or is_possible) or path.is_symlink() or not path.is_file():
         return
     size = path.stat().st_size

@@ -1,9 +1,10 @@
 /** Submits the items of `muster map` with their files, except those that `--reuse` skips. */
 import type { RecordEntry } from '../../client/delivery/batch-record.ts';
+import { observe } from '../../client/delivery/file-states.ts';
 import { type ScannedDirectory, scanDirectory } from '../../client/sync/scan.ts';
 import {
   type Element,
-  fillPath,
+  fillArgument,
   hasPlaceholder,
   parseScript,
 } from '../../core/tasks/arrays/model/placeholders.ts';
@@ -14,19 +15,23 @@ import { pick } from '../../lib/pick.ts';
 import type { Cli } from '../cli.ts';
 import type { Call } from '../tasks/hints/corrected-command.ts';
 import {
-  DirectoryFinder,
   directoryEntries,
-  directoryTest,
+  earlierResultsMax,
+  isFile,
   localPrograms,
-  pathWordsOf,
   scriptTextOf,
+  statOf,
+  withInputs,
 } from '../tasks/implied-inputs.ts';
 import { taskInputOf } from '../tasks/pipelines.ts';
-import { impliedFilesOf, prepareSpec, withInputs } from '../tasks/prepare-spec.ts';
-import { commandsOf, commandsOfScript, type SimpleCommand } from '../tasks/shell-commands.ts';
+import { prepareSpec } from '../tasks/prepare-spec.ts';
+import { commandsOf, commandsOfScript } from '../tasks/shell-commands.ts';
+import { runsLocalCode } from '../tasks/snapshot/runs-local-code.ts';
+import { type Snapshot, scopeOf, takeSnapshot, withSnapshot } from '../tasks/snapshot/snapshot.ts';
 import { type RunOptions, returnedPatterns } from '../tasks/spec.ts';
 import { submit } from './actions.ts';
-import { type ItemSource, itemSources, localFilesOf } from './item-files.ts';
+import { Collection } from './collection.ts';
+import { type ItemFiles, itemFiles, localFilesOf } from './item-files.ts';
 import type { BatchPlan } from './reuse/batch-plan.ts';
 import { SkippedItems } from './reuse/skipped-items.ts';
 import { syncedTreeOf } from './reuse/synced-tree.ts';
@@ -36,6 +41,9 @@ import { firstPageOf } from './stream/first-page.ts';
 import { uploadPage } from './stream/upload-page.ts';
 
 type Words = readonly string[];
+
+/** The number of items that show whether the items are files or code. */
+const sampledItemsMax = 100;
 
 export interface Batch {
   /** With placeholders. */
@@ -59,31 +67,43 @@ export async function runBatch(cli: Cli, batch: Batch, given: RunOptions): Promi
 /** Finds the items that must run, and prints the output of the others. */
 export async function planBatch(cli: Cli, batch: Batch, common: Common, given: RunOptions) {
   const { call, isShell, tagOf } = batch;
-  const { spec, sourcesOf, scanned, scripts, startedAtMs } = common;
+  const { spec, scanned, scripts, startedAtMs } = common;
   const recipe = spec.outputs && recipeOf(spec, common.templates);
   const earlier = recipe
     ? new EarlierResults(given.outputDir ?? '.', recipe, await currentPackages(cli, spec))
     : undefined;
   const texts = [call.script, ...(spec.outputs ?? []), ...common.templates];
-  const plan = recipe && {
-    recipe,
-    usesIndex:
-      texts.some((text) => text.includes('{#}')) ||
-      [call.script, ...scripts].some((text) => text.includes('MUSTER_INDEX')),
-    ...(scanned &&
-      earlier && {
-        synced: syncedTreeOf(scanned, earlier, startedAtMs, [call.script, ...scripts]),
-      }),
+  const usesIndex =
+    texts.some((text) => text.includes('{#}')) ||
+    [call.script, ...scripts].some((text) => text.includes('MUSTER_INDEX'));
+  const resultsOf = (element: Element) =>
+    (recipe && earlier?.resultsOf({ recipe, usesIndex }, element)) || [];
+  const filesOf = (element: Element) => {
+    const results =
+      given.outputDir === undefined || given.outputDir === '.' ? resultsOf(element) : [];
+    return common.filesOf(element, results.length <= earlierResultsMax ? results : []);
   };
+  const snapshot = await common.takeSnapshot(resultsOf);
+  const listed = snapshot.listed.map((local) => ({
+    local,
+    path: local,
+    isDirectory: !isFile(local),
+    kind: 'implied' as const,
+  }));
+  const named = recipe ? localFilesOf(listed).map((path) => observe(path, startedAtMs)) : [];
+  const { entries = [] } = scanned ?? snapshot.tree ?? {};
+  const plan = recipe &&
+    earlier && {
+      recipe,
+      usesIndex,
+      synced: syncedTreeOf({ entries, named }, earlier, startedAtMs, [call.script, ...scripts]),
+    };
 
   const current = new Map<number, RecordEntry>();
-  const getsOnlyItsValues =
-    common.templates.length === 0 && !spec.sync && !(isShell && parseScript(call.script).isCode);
-  if (plan && earlier)
+  if (plan)
     for (const element of call.elements) {
-      const entry =
-        (getsOnlyItsValues && earlier.findUntouched(plan, element)) ||
-        (await earlier.find(plan, element, () => localFilesOf(sourcesOf(element))));
+      const inputsOf = () => localFilesOf(common.filesOf(element).sources);
+      const entry = await earlier.find(plan, element, inputsOf);
       if (entry) current.set(element.index, entry);
     }
   await noteUpToDate(cli, current.size, call.elements.length, given.reuse === true);
@@ -93,21 +113,26 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
   const due = skipped ? call.elements.filter(({ index }) => !current.has(index)) : call.elements;
   if (!given.detach && (due.length === 0 || !given.keepOrder)) await skipped?.printBefore(Infinity);
 
-  const hasOwnResults = (directory: string) =>
-    earlier?.paths.values().some((path) => path.startsWith(`${directory}/`)) ?? false;
+  let sent: TaskSpec | undefined;
   /** Uploads the first files of the chosen items, and resolves with what their job array needs. */
   async function upload(chosen: readonly Element[]) {
-    const directories = await directoriesOf(common, chosen, given, hasOwnResults);
-    const whole = withInputs(spec, directoryEntries(directories.common, spec));
+    sent ??= await withSnapshot(cli, spec, snapshot);
+    // The items of most batches write into the same directories.
+    const ends = [chosen[0], chosen.at(-1)].map((it) => (it ? filesOf(it).directories : []));
+    const shared = ends[0]?.filter((it) => ends[1]?.includes(it)) ?? [];
+    const whole = withInputs(sent, directoryEntries(shared, sent));
     const list = await DueItems.survey(
       cli,
-      whole.inputs ?? [],
+      { common: whole.inputs ?? [], ...(common.isShared && { isShared: true }) },
       chosen.length,
-      chosen.values().map((element, at) => ({
-        ...element,
-        sources: sourcesOf(element),
-        directories: directories.ofItems[at] ?? [],
-      })),
+      chosen.values().map((element) => {
+        const { sources, directories } = filesOf(element);
+        return {
+          ...element,
+          sources,
+          directories: directories.filter((it) => !shared.includes(it)),
+        };
+      }),
     );
     const page = await firstPageOf(await cli.client(), list, given.detach === true);
     const { items, inputs } = await uploadPage(cli, list, page, { isRecorded: Boolean(plan) });
@@ -132,8 +157,10 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
 
 /** What all items share. */
 export interface Common {
+  /** Without the snapshot. */
   readonly spec: TaskSpec;
-  readonly commands: readonly SimpleCommand[];
+  /** The directory is in a share. */
+  readonly isShared?: boolean;
   /** The command line, and the texts of the local scripts that it runs. */
   readonly script: string;
   readonly scripts: Words;
@@ -142,10 +169,12 @@ export interface Common {
   /** The synced directory, and a time before its scan. */
   readonly scanned: ScannedDirectory | undefined;
   readonly startedAtMs: number;
-  sourcesOf(this: void, element: Element): readonly ItemSource[];
+  filesOf(this: void, element: Element, results?: Words): ItemFiles;
+  /** @param resultsOf Returns the earlier results of an item. */
+  takeSnapshot(resultsOf: (element: Element) => Words): Promise<Snapshot>;
 }
 
-/** Uploads what all items share. */
+/** Uploads what the flags name for all items. */
 async function prepareCommon(
   cli: Cli,
   { command, isShell, call }: Batch,
@@ -160,24 +189,50 @@ async function prepareCommon(
   const commands = !isLocal ? [] : isShell ? commandsOfScript(call.script) : commandsOf(command);
   const patterns = returnedPatterns(cli, given);
   const shared = { ...given, input: input.filter((flag) => !templates.includes(flag)) };
-  const options = {
-    ...shared,
-    impliedFiles: impliedFilesOf(commands, shared, patterns.length > 0),
-  };
+  const isCode = isShell && parseScript(call.script).isCode;
+  const sample = isLocal ? call.elements.slice(0, sampledItemsMax) : [];
+  const filled = (element: Element) =>
+    isCode
+      ? commandsOfScript(element.values.join(' '))
+      : commands.map((it) => ({
+          ...it,
+          words: it.words.flatMap((word) => fillArgument(word, element)),
+        }));
+  const scope = scopeOf(cli, commands, isLocal ? shared : { sync: false }, {
+    areFiles: sample.some(({ values }) => values.some((it) => /^[^/]/.test(it) && statOf(it))),
+    areCode: sample.some((element) => runsLocalCode(filled(element))),
+  });
   // Before the upload, so that a later change is noticed.
   const scanned = given.sync && isLocal ? scanDirectory('.') : undefined;
+  const options = { ...shared, impliedFiles: [], isProject: scope.isProject };
   const prepared = await prepareSpec(cli, command, options, false);
-  const isCode = isShell && parseScript(call.script).isCode;
+  const scripts = localPrograms(commands).map(scriptTextOf);
+  const filesOf = isLocal
+    ? itemFiles({ templates, options, scope, synced: scanned, isCode })
+    : () => ({ sources: [], directories: [] });
   return {
     // Pass the patterns unchanged: they are not paths until their placeholders are filled in.
     spec: { ...prepared, ...(patterns.length > 0 && { outputs: [...patterns] }) },
-    commands,
     script: call.script,
-    scripts: localPrograms(commands).map(scriptTextOf),
+    scripts,
     templates,
     scanned,
     startedAtMs,
-    sourcesOf: isLocal ? itemSources({ templates, options, synced: scanned, isCode }) : () => [],
+    filesOf,
+    async takeSnapshot(resultsOf) {
+      const { elements } = call;
+      const collection = new Collection({
+        elements,
+        filesOf,
+        resultsOf,
+        scripts,
+        isCode,
+        named: scope.named,
+      });
+      const snapshot = await takeSnapshot(cli, scope, shared, (path) => collection.has(path));
+      if (snapshot.isWhole) await collection.noteOthers(cli);
+      return snapshot;
+    },
   };
 }
 
@@ -194,34 +249,4 @@ async function noteUpToDate(cli: Cli, count: number, total: number, isSkipping: 
   if (count === 0) return;
   const state = `${count} of ${counted(total, 'item')} ${count === 1 ? 'is' : 'are'} up to date`;
   await cli.note(`muster: ${state}${isSkipping ? '' : '; --reuse would skip them'}`);
-}
-
-/** Finds the local directories that all items write into, and the further ones of each item. */
-async function directoriesOf(
-  { spec, commands, script, scripts }: Common,
-  elements: readonly Element[],
-  options: RunOptions,
-  hasOwnResults: (directory: string) => boolean,
-) {
-  const known = new Map<string, boolean>();
-  const finder = new DirectoryFinder([script, ...scripts], (directory) => {
-    known.set(directory, known.get(directory) ?? hasOwnResults(directory));
-    return known.get(directory) === true;
-  });
-  // An item that is only a word or a file name needs no directory.
-  const words = pathWordsOf(commands, scripts).filter(
-    ({ text, isDestination }) => isDestination || !/^\{-?\d*\}$/.test(text),
-  );
-  const isWanted = await directoryTest({ ...spec, inputs: [] }, options);
-  const find = (word: (typeof words)[number], text: string) => {
-    const directory = finder.find({ ...word, text });
-    return directory !== undefined && isWanted(directory) ? directory : [];
-  };
-  const varying = words.filter(({ text }) => hasPlaceholder(text));
-  const ofItems = (varying.length > 0 ? elements : []).map((element) =>
-    varying.flatMap((word) => fillPath(word.text, element).flatMap((text) => find(word, text))),
-  );
-  const fixed = words.flatMap((word) => (varying.includes(word) ? [] : find(word, word.text)));
-  const inAll = ofItems[0]?.filter((directory) => ofItems.every((it) => it.includes(directory)));
-  return { common: [...fixed, ...(inAll ?? [])], ofItems };
 }

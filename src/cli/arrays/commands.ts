@@ -10,6 +10,7 @@ import {
   defineOutcome,
   definePlacementFlags,
   defineResources,
+  defineSnapshotFlags,
   defineTimes,
 } from '../tasks/run-commands.ts';
 
@@ -105,6 +106,7 @@ export function define(program: MusterCommand, run: Run): void {
   definePlacementFlags(map);
   defineResources(map);
   defineInputs(map);
+  defineSnapshotFlags(map);
   defineOutcome(map);
   defineTimes(map);
   map

@@ -1,23 +1,12 @@
 /** Decides which local files each item of `muster map` gets. */
 import { posix } from 'node:path';
-import {
-  hasSecretName,
-  isLikelySecret,
-  type ScannedDirectory,
-  scanInputDirectory,
-} from '../../client/sync/scan.ts';
+import { type ScannedDirectory, scanInputDirectory } from '../../client/sync/scan.ts';
 import { type Element, fillPath } from '../../core/tasks/arrays/model/placeholders.ts';
-import { textOfPath } from '../../lib/byte-names.ts';
-import type { Cli } from '../cli.ts';
-import {
-  innerPath,
-  isWithin,
-  localPrograms,
-  providedTest,
-  statOf,
-} from '../tasks/implied-inputs.ts';
-import { confirmSending, splitInput } from '../tasks/inputs.ts';
+import { escapedPath, innerPath, isWithin, providedTest, statOf } from '../tasks/implied-inputs.ts';
+import { splitInput } from '../tasks/inputs.ts';
 import { commandsOfScript } from '../tasks/shell-commands.ts';
+import { pathWordsOf, withinTest } from '../tasks/snapshot/named-files.ts';
+import type { Scope } from '../tasks/snapshot/snapshot.ts';
 import type { RunOptions } from '../tasks/spec.ts';
 import { pathOfEntry } from './reuse/synced-tree.ts';
 
@@ -32,7 +21,14 @@ export interface ItemSource {
   readonly kind: 'declared' | 'implied' | 'present';
 }
 
+export interface ItemFiles {
+  readonly sources: readonly ItemSource[];
+  /** The directories that must exist. */
+  readonly directories: Words;
+}
+
 interface Rules {
+  readonly scope: Scope;
   /** The `--input` flags with placeholders. */
   readonly templates: Words;
   /** The flags for all items, including the implied files. */
@@ -42,43 +38,51 @@ interface Rules {
   readonly isCode: boolean;
 }
 
-/** Returns a function that finds the files of an item. */
-export function itemSources({ templates, options, synced, isCode }: Rules) {
+/** Returns a function that finds the files of an item, and the directories that it may write into. */
+export function itemFiles({ templates, options, scope, synced, isCode }: Rules) {
   const isProvided = providedTest(options);
   const syncedPaths = new Set(synced?.entries.map(pathOfEntry));
-  const syncedLinks =
-    synced?.entries.flatMap((it) => (it.type === 'link' ? pathOfEntry(it) : [])) ?? [];
-  const isSynced = (path: string) =>
-    syncedPaths.has(path) || syncedLinks.some((it) => isWithin(path, it));
-  return (element: Element): readonly ItemSource[] => {
+  const isBehindLink = withinTest(
+    new Set(synced?.entries.flatMap((it) => (it.type === 'link' ? pathOfEntry(it) : []))),
+  );
+  const common = new Set([...scope.named.files, ...(options.impliedFiles ?? [])]);
+  const ownWords = [{ text: '{}', isPattern: false }, ...scope.varying];
+  /** @param results The item's own earlier results. */
+  return (element: Element, results: Words = []): ItemFiles => {
     const declared = declaredSources(templates, element);
     const isDeclared = (path: string) =>
       declared.some((it) => [it.local, it.path].some((other) => overlap(path, innerPath(other))));
     const { values } = element;
-    const names = isCode ? localPrograms(commandsOfScript(values.join(' '))) : values;
-    const paths = [...new Set(names.flatMap((name) => innerPath(name) ?? []))];
-    const sources = paths.flatMap((local): ItemSource | [] => {
-      const isSent =
-        isDeclared(local) || isProvided(local) || options.impliedFiles?.includes(local);
+    const words = isCode ? pathWordsOf(commandsOfScript(values.join(' '))) : ownWords;
+    const named = scope.find(
+      [...words, ...results.map((text) => ({ text, isPattern: false }))],
+      element,
+    );
+    // An item is sent even if `.musterignore` lists it.
+    const items = isCode ? [] : values.flatMap((value) => innerPath(value) ?? []);
+    const paths = new Set([...items, ...named.files, ...named.directories]);
+    const sources = [...paths].flatMap((local): ItemSource | [] => {
+      const isSent = isDeclared(local) || isProvided(local) || common.has(local);
       const stats = isSent ? undefined : statOf(local);
       if (!stats?.isFile() && !stats?.isDirectory()) return [];
-      const path = escaped(local);
-      const kind = isSynced(path) ? 'present' : 'implied';
+      const path = escapedPath(local);
+      const kind = syncedPaths.has(path) || isBehindLink(path) ? 'present' : 'implied';
       return { local, path, isDirectory: stats.isDirectory(), kind };
     });
     const directories = sources.filter(({ isDirectory }) => isDirectory);
     const isInner = (it: ItemSource) =>
       directories.some((top) => top !== it && isWithin(it.local, top.local));
-    return [...declared, ...sources.filter((it) => !isInner(it))];
+    return {
+      sources: [...declared, ...sources.filter((it) => !isInner(it))],
+      directories: named.parents.filter(
+        (it) => !syncedPaths.has(escapedPath(it)) && !isBehindLink(escapedPath(it)),
+      ),
+    };
   };
 }
 
 const overlap = (path: string, other: string | undefined) =>
   other !== undefined && (isWithin(path, other) || isWithin(other, path));
-
-/** On Windows, a backslash is not part of a name. */
-const escaped = (path: string) =>
-  process.platform === 'win32' || /^[ -[\]-~]*$/.test(path) ? path : textOfPath(path);
 
 /** A file without an explicit destination keeps its local path. */
 function declaredSources(templates: Words, element: Element): readonly ItemSource[] {
@@ -87,17 +91,20 @@ function declaredSources(templates: Words, element: Element): readonly ItemSourc
     // NUL is a safe separator, because a value cannot contain it.
     return fillPath(`${local}\0${local === template ? local : path}`, element);
   });
-  return [...new Set(pairs)].map((pair) => {
-    const [local = '', path = ''] = pair.split('\0');
-    const isDirectory = statOf(local)?.isDirectory() ?? false;
-    return { local, path: escaped(path), isDirectory, kind: 'declared' };
-  });
+  // A row of a sheet may leave a cell empty.
+  return [...new Set(pairs)]
+    .filter((pair) => !pair.startsWith('\0'))
+    .map((pair) => {
+      const [local = '', path = ''] = pair.split('\0');
+      const isDirectory = statOf(local)?.isDirectory() ?? false;
+      return { local, path: escapedPath(path), isDirectory, kind: 'declared' };
+    });
 }
 
 /** Returns the local paths of the files in the sources, escaped as in byte-names.ts. */
 export function localFilesOf(sources: readonly ItemSource[]): Words {
   const paths = sources.flatMap(({ local, isDirectory, kind }) => {
-    const top = escaped(posix.normalize(local));
+    const top = escapedPath(posix.normalize(local));
     if (!isDirectory) return top;
     // The node reports what an item reads in a synced directory.
     if (kind === 'present') return [];
@@ -105,17 +112,4 @@ export function localFilesOf(sources: readonly ItemSource[]): Words {
     return entries.flatMap((it) => (it.type === 'file' ? posix.join(top, pathOfEntry(it)) : []));
   });
   return paths.length > 1 ? [...new Set(paths)] : paths;
-}
-
-export function mayBeSecret({ local, kind, isDirectory }: ItemSource): boolean {
-  return kind === 'implied' && !isDirectory && hasSecretName(local);
-}
-
-/** A pattern such as `*` can match a key that the user did not mean to send. */
-export async function confirmSecrets(cli: Cli, sources: readonly ItemSource[]): Promise<void> {
-  const secrets = sources
-    .filter(mayBeSecret)
-    .flatMap(({ local }) => (isLikelySecret(local, local, statOf(local)?.size ?? 0) ? local : []));
-  const suggestion = 'remove it from the list, or add --input {} to send every item';
-  await confirmSending(cli, [...new Set(secrets)], 'may contain secrets', suggestion);
 }

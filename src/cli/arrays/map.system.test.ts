@@ -259,7 +259,14 @@ test('a map over local files prints a command that works, instead of a retry', a
   await mkdir(join(cwd, 'out'), { recursive: true });
   for (const name of ['dog.mov', "Ann's cat.mov", 'title.txt'])
     await writeFile(join(cwd, name), name);
-  const typed = ['-j', '2', 'cat title.txt {} > out/{.}.mp4', ':::', "Ann's cat.mov", 'dog.mov'];
+  const typed = [
+    '-j',
+    '2',
+    't=title; cat $t.txt {} > out/{.}.mp4',
+    ':::',
+    "Ann's cat.mov",
+    'dog.mov',
+  ];
   const { stderr } = await runCli(['map', ...typed], { home, env, cwd });
   assert.doesNotMatch(stderr, /retry/);
   const [, corrected = assert.fail(stderr)] = /instead:\n {2}(.*)/.exec(stderr) ?? [];

@@ -9,7 +9,7 @@ import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import type { Call } from './hints/corrected-command.ts';
 import { isFile } from './implied-inputs.ts';
-import { environmentHint, forgottenFiles, setupHint, shellHint } from './notices.ts';
+import { environmentHint, setupHint, shellHint } from './notices.ts';
 
 type Spec = NonNullable<TaskView['spec']>;
 type Caller = Pick<Cli, 'argv' | 'env' | 'remoteCaller'>;
@@ -98,8 +98,8 @@ async function correct(
 
 /** `pip freeze` lists Muster's Python client with the path of its wheel on this machine. */
 function frozenClientHint({ setup = '' }: Spec) {
-  const file = forgottenFiles([setup], [], isFile).find(
-    (path) => path.endsWith('.txt') && /^muster[-_]client @/m.test(readFileSync(path, 'utf8')),
+  const file = (setup.match(/[\w./-]+\.txt\b/g) ?? []).find(
+    (path) => isFile(path) && /^muster[-_]client @/m.test(readFileSync(path, 'utf8')),
   );
   if (file === undefined) return undefined;
   return printable(

@@ -1,7 +1,6 @@
 /** Hints and status messages printed while a task is followed, and task exit codes. */
 
 import { constants } from 'node:os';
-import { posix } from 'node:path';
 import type { StateEventView } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
@@ -35,28 +34,6 @@ export function disconnectReporter(cli: Cli): (error: MusterError) => void {
     if (now - lastAt > quietMs) printStatus(cli, `muster: ${error.message}; reconnecting …`);
     lastAt = now;
   };
-}
-
-/** Maximum number of command words that are checked. */
-const wordsMax = 100;
-
-/**
- * Returns the local files that the command mentions but that were not uploaded, a common mistake.
- * @param known Paths of the task's inputs and outputs in the work directory.
- */
-export function forgottenFiles(
-  command: readonly string[],
-  known: readonly string[],
-  isFile: (path: string) => boolean,
-): readonly string[] {
-  const words = command.flatMap((word) => word.split(/[\s;&|<>()'"=]+/)).slice(0, wordsMax);
-  const paths = words.map((word) => posix.normalize(word));
-  // The command may unpack its files from an uploaded archive.
-  if (paths.some((path) => /\.(tar(\.\w+)?|tgz|zip)$/.test(path) && known.includes(path)))
-    return [];
-  const isForgotten = (path: string) =>
-    /\w[./]\w/.test(path) && !/^(\/|\.\.\/)/.test(path) && !known.includes(path) && isFile(path);
-  return [...new Set(paths.filter(isForgotten))];
 }
 
 /** Explains why a task ended. Returns undefined if its output and exit code are enough. */

@@ -155,7 +155,7 @@ const downloads = [
   ['a large file', '6m', ['--output', 'data'], []],
   ['several files', '512k', ['--output', 'data'], []],
   ['an archive of many files', '4k', ['--output', 'data'], []],
-  ['files that their node retains', '512k', ['--sync'], ['--all']],
+  ['files that their node retains', '512k', ['--discard-changes'], ['--all']],
 ] as const;
 
 for (const [kind, size, declared, flags] of downloads)

@@ -10,7 +10,7 @@ import { withRetryChanges } from '../../core/tasks/model/retry-changes.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { parseVariables } from './env-file.ts';
 import { collectInputs, splitInput } from './inputs.ts';
-import { forgottenFiles, requeueNotice, taskExitCode } from './notices.ts';
+import { requeueNotice, taskExitCode } from './notices.ts';
 import { prepareDirectory } from './outputs.ts';
 import { portsOf, taskEnvironment, taskSpec } from './spec.ts';
 
@@ -267,16 +267,6 @@ test('only matching outputs are selected, and unmatched globs are reported', () 
     expected,
   );
   assert.deepEqual(unmatched, ['none', 'out/b']);
-});
-
-test('local files that the command mentions but that were not uploaded are detected', () => {
-  const localFiles = new Set(['job.py', 'in/data.csv', 'sent.txt']);
-  const forgotten = (...command: string[]) =>
-    forgottenFiles(command, ['sent.txt', 'source.tar'], (path) => localFiles.has(path));
-  assert.deepEqual(forgotten('python3', './job.py', 'sent.txt', '1.5', '/etc/job.py'), ['job.py']);
-  assert.deepEqual(forgotten('sh', '-c', 'wc <in/data.csv; cat job.py'), ['in/data.csv', 'job.py']);
-  assert.deepEqual(forgotten('make', 'all'), []);
-  assert.deepEqual(forgotten('sh', '-c', 'tar -xf source.tar && ./job.py'), []);
 });
 
 test('the output directory is created, and rejected if it is not writable', async (t) => {

@@ -384,7 +384,16 @@ test('fetch delivers or reports every undeclared entry, and none of the provided
   const script = `mkdir empty; touch -d 2001-01-01 out/old; ln -s out/old latest; mkfifo pipe
     cp -p lib/code copy; mkdir locked; touch closed; chmod 0 closed locked`;
   const setup = 'mkdir -p env/empty; touch env/tool; ln -s /bin/sh env/sh';
-  const flags = ['--detach', '-q', '--sync', '--cache', 'any', '--setup', setup];
+  const flags = [
+    '--detach',
+    '-q',
+    '--sync',
+    '--discard-changes',
+    '--cache',
+    'any',
+    '--setup',
+    setup,
+  ];
   const { stdout } = await node.succeed(root, 'run', ...flags, 'sh', '-c', script);
   const into = node.project({});
   const { code, stderr } = await node.muster(into, 'fetch', '--follow', stdout.trim());

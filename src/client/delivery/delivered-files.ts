@@ -33,6 +33,22 @@ const slackLines = 1000;
 export const keyOf = (words: readonly string[]): string =>
   hash('sha256', words.join('\0')).slice(0, 16);
 
+/** Returns the files in a directory that an earlier run of exactly this command has delivered. */
+export function resultsOfCommand(
+  directory: string,
+  command: readonly string[],
+): readonly DeliveredFile[] {
+  const key = keyOf(command);
+  try {
+    // A search is far cheaper than parsing the entries of a large batch.
+    if (!fs.readFileSync(`${directory}/${ownDirectoryIn(directory)}/delivered`).includes(key))
+      return [];
+  } catch {
+    return [];
+  }
+  return [...new DeliveredFiles(directory).entries.values()].filter(({ keys }) => keys[0] === key);
+}
+
 /** No method throws because of the disk. */
 export class DeliveredFiles {
   readonly #directory: string;

@@ -80,7 +80,7 @@ const cases: Readonly<Record<string, Case>> = {
   },
   'the removals in a synced directory take effect': {
     before: { 'old/a': '1', 'old/deep/b': '2', stays: '3', file: '4' },
-    flags: '--sync --output .',
+    flags: '--sync',
     script: 'rm -r old file; mkdir file; echo 5 >file/x',
     after: { stays: '3', 'file/x': '5\n' },
     kept: ['1', '2', '4'],
@@ -127,7 +127,7 @@ const cases: Readonly<Record<string, Case>> = {
   },
   'under --sync, a result that meets an ignored file is set aside': {
     before: { '.gitignore': '*.o', 'a.o': 'mine' },
-    flags: '--sync --output .',
+    flags: '--sync',
     script: 'echo new >"$(echo a).o"',
     after: { '.gitignore': '*.o', 'a.o': 'mine' },
     aside: ['new\n'],
@@ -148,7 +148,7 @@ const cases: Readonly<Record<string, Case>> = {
   },
   'a replacement keeps its mode, apart from what the task has changed': {
     before: { secret: '1', tool: '2' },
-    flags: '--sync --output .',
+    flags: '--sync',
     script: 'echo 3 >secret; chmod +x tool; mkdir -m 700 keys; : >keys/k; chmod 600 keys/k',
     after: { secret: '3\n', tool: '2', 'keys/k': '' },
     modes: {
@@ -183,7 +183,7 @@ const cases: Readonly<Record<string, Case>> = {
   },
   'a file that is written again with the same content gets the new time': {
     before: { target: '1\n' },
-    flags: '--sync --output .',
+    flags: '--sync',
     script: 'echo 1 >target',
     after: { target: '1\n' },
     touched: 'target',
@@ -311,10 +311,18 @@ test('too many by-products stay on the node, and do not fail the task', async ()
   assert.deepEqual(fs.readdirSync(directory), []);
 });
 
-test('with --sync, files come back with the printed command, and Muster’s own are not sent', async () => {
+test('with --discard-changes, files come back with the printed command, and Muster’s own are not sent', async () => {
   const directory = project({ 'main.c': 'old', '.muster/record': 'private' });
   const script = 'ls -A; echo new >main.c; echo 1 >main.o';
-  const { stdout, stderr } = await succeed(directory, 'run', '--sync', 'sh', '-c', script);
+  const { stdout, stderr } = await succeed(
+    directory,
+    'run',
+    '--sync',
+    '--discard-changes',
+    'sh',
+    '-c',
+    script,
+  );
   assert.deepEqual([stdout, readTree(directory)], ['main.c\n', { 'main.c': 'old' }]);
   await succeed(directory, ...(/fetch \w+ --all/.exec(stderr)?.[0].split(' ') ?? []));
   assert.deepEqual(readTree(directory), { 'main.c': 'new\n', 'main.o': '1\n' });

@@ -48,12 +48,6 @@ export function resultState(directory: string, path: string, sha256: string): Fi
     : [path, '?', ''];
 }
 
-/** Whether the metadata alone shows that the file is unchanged. */
-export function hasVersion([path, version]: FileState, directory = '.'): boolean {
-  const stats = statOf(directory === '.' ? path : `${directory}/${path}`);
-  return stats !== undefined && versionOf(stats) === version;
-}
-
 /** Reads each file at most once. */
 export class FileChecker {
   readonly #hashes = new Map<string, Promise<string>>();

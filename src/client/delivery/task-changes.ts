@@ -121,7 +121,8 @@ export class TaskChanges {
     const { array, spec } = this.#task;
     const isNew = !this.originals?.has(path);
     // A declared file may be replaced anyway, so it is no reason to create Muster's own directory.
-    if (isNew && !array && !spec?.reuse && matchesPatterns(spec?.outputs ?? [], path)) return;
+    const declared = spec?.outputs?.filter((it) => it !== '.') ?? [];
+    if (isNew && !array && !spec?.reuse && matchesPatterns(declared, path)) return;
     this.#delivered.add({
       path,
       fingerprint,

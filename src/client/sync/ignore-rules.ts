@@ -93,8 +93,18 @@ export class IgnoreRules {
     return new IgnoreRules(levels, this.#tracked, isTrackedOnly);
   }
 
+  /** Applies only the `.musterignore` files. */
+  ownVerdict(path: string): Verdict {
+    return decide(this.#levels.muster, path);
+  }
+
+  /** Whether an entry is ignored although its directory is not. */
+  ignoresByName(path: string): boolean {
+    return !this.#isTrackedOnly && this.verdict(path) === 'ignored';
+  }
+
   verdict(path: string): Verdict {
-    const verdict = decide(this.#levels.muster, path);
+    const verdict = this.ownVerdict(path);
     if (verdict !== 'default' || this.#tracked.has(path)) return verdict;
     const isIgnored = this.#isTrackedOnly || decide(this.#levels.git, path) === 'ignored';
     return isIgnored ? 'ignored' : 'default';

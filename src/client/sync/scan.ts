@@ -1,14 +1,6 @@
 /** Lists the entries of a local directory that `--sync` or `--input` sends. */
 
-import {
-  lstatSync,
-  readdirSync,
-  readFileSync,
-  readlinkSync,
-  realpathSync,
-  type Stats,
-  statSync,
-} from 'node:fs';
+import { lstatSync, readdirSync, readlinkSync, realpathSync, type Stats, statSync } from 'node:fs';
 import { posix } from 'node:path';
 import { isInnerLink, wholeMs } from '../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
@@ -19,6 +11,7 @@ import type { ArchiveEntry } from '../../lib/tar-writer.ts';
 import { fileError } from '../errors.ts';
 import { isOwnFile } from '../partial-files.ts';
 import { IgnoreRules, type Verdict } from './ignore-rules.ts';
+import { isLikelySecret } from './secrets.ts';
 
 export interface ScannedEntry extends ArchiveEntry {
   /** Changes whenever the content of a file may have changed. */
@@ -40,20 +33,12 @@ export interface ScannedDirectory {
   readonly skipped: readonly string[];
 }
 
-const secretFile =
-  /(^|\/)(\.env(\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?|id_(rsa|dsa|ecdsa|ed25519)(_sk)?|\.(netrc|pypirc|pgpass|git-credentials)|\.aws\/credentials|\.kube\/config|\.docker\/config\.json|huggingface\/token|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate))$/;
-/** Files that are secret only if their content matches `secretContent`. */
-const possibleSecretFile =
-  /(\.(pem|key|npmrc|env|envrc)|(service[-_]?account|[-_]key)[^/]*\.json)$/;
-const secretContent =
-  /PRIVATE KEY-----|https?:\/\/([^\s/@]{12,}|[^\s/@:]+:[^\s/@$]+)@|authorization: |(_auth|token|secret|password|api_?key)\w*=[^\s$]/i;
-const secretBytesMax = 64 << 10;
-
-const bytesOf = (path: string) => Buffer.from(path, 'latin1');
-const textOf = (path: string) => (/[\x80-\xff]/.test(path) ? bytesOf(path).toString() : path);
+export const bytesOf = (path: string) => Buffer.from(path, 'latin1');
+export const textOf = (path: string) =>
+  /[\x80-\xff]/.test(path) ? bytesOf(path).toString() : path;
 
 /**
- * Applies `.gitignore` and `.musterignore` files, and never includes `.git` or `.muster`.
+ * Applies `.gitignore` and `.musterignore` files, and never includes `.git`, `.muster` or `__pycache__`.
  * The calls are synchronous, which is several times faster for small files.
  * @throws NOT_FOUND, PERMISSION_DENIED or PAYLOAD_TOO_LARGE.
  */
@@ -70,7 +55,8 @@ export function scanDirectory(directory: string): ScannedDirectory {
       names.includes(name) ? bytesOf(root + prefix + name) : undefined,
     );
     for (const name of names) {
-      if (name === '.git' || isOwnFile(name)) continue;
+      // Python opens only its cached bytecode, so `--reuse` and `--setup` would miss an edit of the source.
+      if (name === '.git' || name === '__pycache__' || isOwnFile(name)) continue;
       const path = prefix + name;
       const local = bytesOf(root + path);
       const stats = reading(local, () => lstatSync(local, { throwIfNoEntry: false }));
@@ -82,7 +68,11 @@ export function scanDirectory(directory: string): ScannedDirectory {
       if (entry === undefined) skipped.push(text);
       else if (entries.push(entry) > taskLimits.syncEntriesMax) throw tooManyFiles();
       if (stats.isDirectory()) visit(`${path}/`, rules);
-      else if (stats.isFile() && verdict !== 'included' && isLikelySecret(text, local, stats.size))
+      else if (
+        stats.isFile() &&
+        verdict !== 'included' &&
+        isLikelySecret(textOf(root) + text, local, stats.size)
+      )
         likelySecrets.push(text);
     }
   }
@@ -111,11 +101,6 @@ export function ignoredPartFinder(directory: string): (path: string) => string |
   };
 }
 
-/** Whether the name of a file suggests that it holds credentials. */
-export function hasSecretName(path: string): boolean {
-  return secretFile.test(path) || possibleSecretFile.test(path);
-}
-
 /**
  * Lists a directory without ignore rules, and with the modes of its files. A symbolic link stays a link if
  * its target is inside the directory, and is otherwise followed. Throws like `scanDirectory`.
@@ -130,12 +115,16 @@ export function scanInputDirectory(
   const doubtful = { likelySecrets: Array.of<string>(), followedLinks: Array.of<string>() };
   const { root } = rootOf(directory);
 
+  const ownVerdictOn = ownVerdictFinder(directory);
+
   /** Returns false if the entry is omitted. */
   function guard(path: string, local: Buffer, stats: Stats, isFollowed: boolean): boolean {
     const text = textOf(path);
-    const isSecret = stats.isFile() && isLikelySecret(text, local, stats.size);
+    const real = isFollowed ? textOf(rootOf(local).real) : String(local);
+    const isSecret =
+      stats.isFile() && [text, real].some((it) => isLikelySecret(it, local, stats.size));
     if (!isSecret && !isFollowed) return true;
-    const verdict = ownVerdictOn(directory, stats.isDirectory() ? `${text}/` : text);
+    const verdict = ownVerdictOn(stats.isDirectory() ? `${text}/` : text);
     if (verdict === 'default') doubtful[isSecret ? 'likelySecrets' : 'followedLinks'].push(text);
     return verdict !== 'ignored';
   }
@@ -179,16 +168,30 @@ export function scanInputDirectory(
   return { root, entries, skipped, ...doubtful };
 }
 
-/** Applies only the `.musterignore` files in `directory` and below it. */
-function ownVerdictOn(directory: string, path: string): Verdict {
-  let rules = IgnoreRules.none;
-  for (const { index } of `/${path.slice(0, -1)}`.matchAll(/\//g)) {
-    const prefix = path.slice(0, index);
-    rules = rules.inside(prefix, (name) =>
-      name === '.musterignore' ? Buffer.from(posix.join(directory, prefix, name)) : undefined,
+/** Returns a function that applies only the `.musterignore` files in `directory` and below it. */
+export function ownVerdictFinder(directory: string): (path: string) => Verdict {
+  const known = new Map<string, IgnoreRules>();
+  const rulesOf = (prefix: string): IgnoreRules => {
+    const outer = () =>
+      prefix === '' ? IgnoreRules.none : rulesOf(prefix.replace(/[^/]*\/$/, ''));
+    const rules =
+      known.get(prefix) ??
+      outer().inside(prefix, (name) =>
+        name === '.musterignore' ? Buffer.from(posix.join(directory, prefix, name)) : undefined,
+      );
+    known.set(prefix, rules);
+    return rules;
+  };
+  return (path) => {
+    const prefix = path.replace(/[^/]*\/?$/, '');
+    const isBelowIgnored = [...prefix.matchAll(/\//g)].some(
+      ({ index }) =>
+        rulesOf(prefix.slice(0, index).replace(/[^/]*$/, '')).ownVerdict(
+          prefix.slice(0, index + 1),
+        ) === 'ignored',
     );
-  }
-  return rules.verdict(path);
+    return isBelowIgnored ? 'ignored' : rulesOf(prefix).ownVerdict(path);
+  };
 }
 
 /** Returns the relative target of a symbolic link, unless it leads out of `top`. */
@@ -202,7 +205,7 @@ function innerTarget(top: string, path: string): string | undefined {
     : undefined;
 }
 
-function rootOf(directory: string | Buffer) {
+export function rootOf(directory: string | Buffer) {
   const real = reading(directory, () => withSlashes(realpathSync(directory, 'latin1')));
   return { real, root: real.endsWith('/') ? real : `${real}/` };
 }
@@ -219,7 +222,7 @@ function emptyEntry(path: string, { mtimeMs }: Stats) {
 }
 
 /** Keeps only the executable bit of the mode, as Git does. Undefined if the entry cannot be sent. */
-function entryOf(root: string, path: string, stats: Stats): ScannedEntry | undefined {
+export function entryOf(root: string, path: string, stats: Stats): ScannedEntry | undefined {
   const modifiedAtMs = wholeMs(stats.mtimeMs);
   if (stats.isFile()) {
     const { size: sizeBytes, ino, mtimeMs, ctimeMs: changedAtMs } = stats;
@@ -237,15 +240,6 @@ function entryOf(root: string, path: string, stats: Stats): ScannedEntry | undef
   return { ...empty, type: 'link', link: posix.relative(parent, target) || '.' };
 }
 
-export function isLikelySecret(path: string, local: string | Buffer, sizeBytes: number): boolean {
-  if (sizeBytes === 0) return false;
-  if (secretFile.test(path)) return true;
-  // The address of a Git remote can contain a token.
-  const isPossible = possibleSecretFile.test(path) || path.endsWith('.git/config');
-  if (sizeBytes > secretBytesMax || !isPossible) return false;
-  return secretContent.test(reading(local, () => readFileSync(local, 'latin1')));
-}
-
 function reading<Result>(path: string | Buffer, read: () => Result): Result {
   try {
     return read();
@@ -256,7 +250,7 @@ function reading<Result>(path: string | Buffer, read: () => Result): Result {
 
 const suggestion = 'provide data with --mount or --volume; for --sync, list it in .musterignore';
 
-function tooManyFiles(): MusterError {
+export function tooManyFiles(): MusterError {
   return new MusterError('PAYLOAD_TOO_LARGE', 'the directory has too many files to send', {
     details: `the limit is ${taskLimits.syncEntriesMax} files and directories`,
     suggestion,

@@ -107,7 +107,7 @@ describe('the quick start without root and without bubblewrap', { skip }, () => 
 
   test('the sweep and remote memory work', async () => {
     await expect(
-      'muster run --memory 256m --input train.py --checkpoint ckpt --output result.txt -- python3 train.py',
+      'muster run --memory 256m --no-sync --checkpoint ckpt --output result.txt -- python3 train.py',
     );
     assert.ok(existsSync(join(home, 'result.txt')));
     const region = await expect('muster mem alloc 64m --quiet');

@@ -8,7 +8,7 @@ import { FileChecker, type FileState, resultState } from '../../../client/delive
 import type { MusterClient } from '../../../client/muster-client.ts';
 import type { JobArrayResultView } from '../../../core/tasks/arrays/api.ts';
 import { type BatchPlan, keyOf } from './batch-plan.ts';
-import { allFiles, allLinks, mentionedPaths } from './synced-tree.ts';
+import { allFiles, allLinks, mentionedPaths, namedPaths } from './synced-tree.ts';
 
 /** An item with more output is not recorded, so it always runs. */
 const stdoutBytesMax = 16 << 20;
@@ -116,13 +116,16 @@ export class Recorder {
     if (synced === undefined) return undefined;
     const opened = (!task.is_untrusted && task.opened_paths) || [allFiles];
     const isFile = (path: string) => Object.hasOwn(synced.versions, path);
-    const files = opened.filter((path) => isFile(path) && !own.has(path));
+    const files = [...new Set([...opened, ...(synced.named ?? [])])].filter(
+      (path) => isFile(path) && !own.has(path),
+    );
     const inputs = await this.#completed(
       files.map((path) => [path, synced.versions[path] ?? '', '']),
     );
     const parts = [
       allLinks,
       mentionedPaths,
+      namedPaths,
       ...opened.filter((path) => path === allFiles || /(^|\/)$/.test(path)),
     ];
     const digests = Object.fromEntries(parts.map((part) => [part, synced.digests[part] ?? '']));

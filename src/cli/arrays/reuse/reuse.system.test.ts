@@ -167,7 +167,8 @@ test('a later step cannot take a partial job array for the whole', async () => {
 
 test('a directory that the command may read is not replaced by an empty one', async () => {
   const directory = project({ 'data/x': '1', 'in/a': '1', 'out/.gitkeep': '' });
-  assert.equal((await muster(directory, 'run', 'tar', 'cf', 'all.tar', 'data')).code, 2);
+  const { stdout } = await succeed(directory, 'run', 'sh', '-c', 'tar c data | tar t');
+  assert.equal(stdout, 'data/\ndata/x\n');
   writeTree(directory, { 'copy.sh': '#!/bin/sh\ncp "$1" "$2/"\n' });
   const batch = batchIn(directory, './copy.sh {} out');
   await batch();
@@ -185,13 +186,8 @@ test('a file that the command appends to keeps its content', async () => {
 
 test('equal lines that two items append are both kept', async () => {
   const directory = project();
-  const { stderr } = await succeed(directory, 'map', ': {}; echo done >> log', ':::', '1', '2');
-  assert.match(stderr, /several tasks wrote log/);
-  const logs = Object.entries(readTree(directory)).filter(([path]) => path.endsWith('log'));
-  assert.deepEqual(
-    logs.map(([, text]) => text),
-    ['done\n', 'done\n'],
-  );
+  await succeed(directory, 'map', ': {}; echo done >> log', ':::', '1', '2');
+  assert.deepEqual(readTree(directory), { log: 'done\ndone\n' });
 });
 
 test('an equal error is printed once', async () => {

@@ -1,6 +1,6 @@
 /** The state of a synced directory, on parts of which the items of a batch depend. */
 import { hash } from 'node:crypto';
-import { settledVersion } from '../../../client/delivery/file-states.ts';
+import { type FileState, settledVersion } from '../../../client/delivery/file-states.ts';
 import type { ScannedDirectory } from '../../../client/sync/scan.ts';
 import {
   directoriesAbove,
@@ -11,6 +11,8 @@ import { textOfName } from '../../../lib/byte-names.ts';
 export interface SyncedTree {
   /** The version of each file, as in `FileState`. */
   readonly versions: Readonly<Record<string, string>>;
+  /** The files that the command names for all items. Every item depends on them. */
+  readonly named?: readonly string[];
   /** The files that count as absent from their directories. */
   readonly unlisted: readonly string[];
   /** By the path of a directory with a final slash, the digest of its names. Also has the keys below. */
@@ -23,6 +25,9 @@ export const allFiles = '/files';
 export const allLinks = '/links';
 /** The digest of the paths that the command mentions, and that exist. A node reports no failed lookup. */
 export const mentionedPaths = '/mentioned';
+
+/** The digest of the paths in `SyncedTree.named`, which changes when such a file appears. */
+export const namedPaths = '/named';
 
 export const pathOfEntry = ({ path }: { readonly path: string }): string =>
   /[\\\x80-\xff]/.test(path) ? textOfName(Buffer.from(path, 'latin1')) : path;
@@ -38,7 +43,7 @@ const pathWordsIn = (text: string) =>
  * @param commandTexts The command line and its scripts.
  */
 export function syncedTreeOf(
-  { entries }: ScannedDirectory,
+  { entries, named }: Pick<ScannedDirectory, 'entries'> & { readonly named: readonly FileState[] },
   { paths: results, edited }: Readonly<Record<'paths' | 'edited', ReadonlySet<string>>>,
   scannedAtMs: number,
   commandTexts: readonly string[],
@@ -61,11 +66,16 @@ export function syncedTreeOf(
       if (words.has(child.replace(/\/$/, ''))) add(mentionedPaths, child);
     }
   }
+  for (const [path, version] of named) {
+    versions.set(path, version);
+    if (!unlisted.has(path)) add(namedPaths, path);
+  }
   const digests = [...parts].map(
     ([key, texts]) => [key, hash('sha256', [...texts].join('\0'))] as const,
   );
   return {
     versions: Object.fromEntries(versions),
+    named: named.map(([path]) => path),
     unlisted: [...unlisted],
     digests: Object.fromEntries(digests),
   };

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { posix } from 'node:path';
 import { BatchRecord, type RecordEntry } from '../../../client/delivery/batch-record.ts';
-import { FileChecker, type FileState, hasVersion } from '../../../client/delivery/file-states.ts';
+import { FileChecker, type FileState } from '../../../client/delivery/file-states.ts';
 import type { Element } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { reuseIdentity, reuseObstacle } from '../../../core/tasks/receipts/model/reuse.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -16,7 +16,8 @@ import { type BatchPlan, keyOf } from './batch-plan.ts';
 export function recipeOf(spec: TaskSpec, inputTemplates: readonly string[]): string | undefined {
   if (reuseObstacle(spec) !== undefined || spec.task_inputs) return undefined;
   // Each item depends only on a part of the synced files.
-  const common = { ...spec, ...(spec.sync && { sync: { archives: [] } }) };
+  const { sync, implicit_sync: isImplicit, ...others } = spec;
+  const common = { ...others, ...(sync && !isImplicit && { sync: { archives: [] } }) };
   return hash('sha256', reuseIdentity(JSON.stringify(inputTemplates), common), 'base64url');
 }
 
@@ -59,20 +60,11 @@ export class EarlierResults {
     return new Set(entries.flatMap(({ edited = [] }) => edited));
   }
 
-  /**
-   * A faster `find` for the usual item, which names exactly its files, and none of whose files was touched.
-   * Use it only if an item gets no other files. Returns undefined if `find` must decide.
-   */
-  findUntouched(plan: Omit<BatchPlan, 'inputs'>, element: Element): RecordEntry | undefined {
+  /** Returns the results of an item that are not synced files, relative to the current directory. */
+  resultsOf(plan: Pick<BatchPlan, 'recipe' | 'usesIndex'>, element: Element): readonly string[] {
     const entry = this.#entries.size > 0 ? this.#entries.get(keyOf(plan, element)) : undefined;
-    const { values } = element;
-    const isUntouched =
-      entry?.inputs.length === values.length &&
-      this.#packages?.has(entry.packages) !== false &&
-      entry.inputs.every((state, at) => state[0] === values[at] && hasVersion(state)) &&
-      entry.results.every((state) => hasVersion(state, this.#directory)) &&
-      (entry.stdout === undefined || this.record.readStdout(entry));
-    return isUntouched ? entry : undefined;
+    const paths = entry?.results.map(([path]) => posix.join(this.#directory, path)) ?? [];
+    return entry?.edited ? paths.filter((path) => !entry.edited?.includes(path)) : paths;
   }
 
   /**

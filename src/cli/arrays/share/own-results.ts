@@ -4,13 +4,18 @@
  *
  * `.muster/results/NAME.LISTS.COMMAND` is named after three hashes. A batch reads every list that has one of
  * its own three, so it keeps its results when it is edited, but can process those of an unrelated batch.
+ *
+ * An entry is a path, or `/NAME/SIZE/HASH`, by which a result is recognised after its directory is renamed.
  */
-import { hash } from 'node:crypto';
+import { createHash, hash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { posix } from 'node:path';
+import { openInput } from '../../../client/files.ts';
 import { isOwnDirectory, ownDirectoryIn } from '../../../client/own-directory.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { textOfPath } from '../../../lib/byte-names.ts';
+import { borrowBuffer } from '../../../lib/buffer-pool.ts';
+import { localPath, textOfPath } from '../../../lib/byte-names.ts';
+import { statOf } from '../../tasks/implied-inputs.ts';
 import type { Exclusions } from './patterns.ts';
 
 export class OwnResults implements Exclusions {
@@ -18,6 +23,9 @@ export class OwnResults implements Exclusions {
   readonly #destination: string;
   /** Relative to the current directory, and escaped as in byte-names.ts. */
   readonly #found = new Set<string>();
+  /** By name and size, the hashes of the results. */
+  readonly #contents = new Map<string, Set<string>>();
+  readonly #names = new Set<string>();
   readonly #loaded = new Set<string>();
   /** The content of the batch's own list. */
   #listed: Set<string> | undefined;
@@ -44,11 +52,34 @@ export class OwnResults implements Exclusions {
         name.split('.').some((key, at) => key === this.#keys[at]) &&
         isReadable(`${lists}/${name}`)
       )
-        for (const path of readList(`${lists}/${name}`)) this.#found.add(prefix + path);
+        for (const entry of readList(`${lists}/${name}`)) this.#loadEntry(entry, prefix);
+  }
+
+  #loadEntry(entry: string, prefix: string): void {
+    if (!entry.startsWith('/')) return void this.#found.add(prefix + entry);
+    const [, name = '', size, sha256 = ''] = entry.split('/');
+    const key = `${name}/${size}`;
+    this.#names.add(name);
+    this.#contents.set(key, (this.#contents.get(key) ?? new Set()).add(sha256));
   }
 
   has(path: string): boolean {
-    return this.#found.has(path.includes('\\') ? textOfPath(path) : path);
+    const escaped = path.includes('\\') ? textOfPath(path) : path;
+    if (this.#found.has(escaped)) return true;
+    const name = escaped.slice(escaped.lastIndexOf('/') + 1);
+    if (!this.#names.has(name)) return false;
+    const hashes = this.#contents.get(`${name}/${statOf(path)?.size}`);
+    return hashes !== undefined && isReadable(path) && hashes.has(hashOf(path));
+  }
+
+  /** Adds the content of results in the destination. */
+  addContents(files: readonly { readonly path: string; readonly sha256: string }[]): void {
+    this.add(
+      files.flatMap(({ path, sha256 }) => {
+        const found = fs.statSync(localPath(this.#destination, path), { throwIfNoEntry: false });
+        return found ? `/${posix.basename(path)}/${found.size}/${sha256}` : [];
+      }),
+    );
   }
 
   /**
@@ -71,6 +102,19 @@ export class OwnResults implements Exclusions {
       fs.closeSync(fd);
     }
   }
+}
+
+function hashOf(path: string): string {
+  const digest = createHash('sha256');
+  using file = openInput(path);
+  using buffer = borrowBuffer();
+  for (
+    let count = fs.readSync(file.fd, buffer.bytes);
+    count > 0;
+    count = fs.readSync(file.fd, buffer.bytes)
+  )
+    digest.update(buffer.bytes.subarray(0, count));
+  return digest.digest('hex');
 }
 
 /** A list that another account has written is private. */

@@ -8,15 +8,17 @@ import {
   followPatterns,
   isFullyMatched,
   literalNames,
+  matchesPatterns,
   type PatternState,
   startPatterns,
 } from '../../../lib/glob.ts';
 import { statOf } from '../../tasks/implied-inputs.ts';
 
-/** The thumbnails, recycle bins and snapshots of Synology and QNAP. No wildcard matches them. */
+/** The thumbnails, recycle bins and snapshots of Synology, QNAP and Windows. No wildcard matches them. */
 const systemDirectories = new Set([
   ...['@eaDir', '#recycle', '#snapshot'],
   ...['@Recycle', '@Recently-Snapshot', 'lost+found'],
+  ...['$RECYCLE.BIN', '$Recycle.Bin', 'RECYCLER', 'System Volume Information'],
 ]);
 
 export interface Exclusions {
@@ -39,15 +41,28 @@ export interface Expansion {
 export function expandWords(words: readonly string[], excluded: Exclusions): Expansion {
   const problems = new Set<string>();
   const matched = new Set<string>();
+  const nearMisses = new Set<string>();
   const values = words.flatMap((word) => {
     if (!isPattern(word)) return word;
-    const paths = findMatches(word, excluded, problems);
+    const paths = findMatches(word, excluded, problems, nearMisses);
     return words.length === 1 ? paths : paths.filter((it) => !matched.has(it) && matched.add(it));
   });
+  const [first, ...others] = nearMisses.size > 0 ? nearMisses.difference(new Set(values)) : [];
+  const subject =
+    others.length > 0 ? `${first} and ${others.length} more files differ` : `${first} differs`;
+  if (first !== undefined)
+    problems.add(
+      `${subject} from the pattern only in letter case; to include such files, write a pattern like *.{jpg,JPG}`,
+    );
   return { values, problems: [...problems] };
 }
 
-function findMatches(pattern: string, excluded: Exclusions, problems: Set<string>): string[] {
+function findMatches(
+  pattern: string,
+  excluded: Exclusions,
+  problems: Set<string>,
+  nearMisses: Set<string>,
+): string[] {
   const wantsDirectories = pattern.endsWith('/');
   const found: string[] = [];
   const effort = { steps: 0 };
@@ -56,18 +71,27 @@ function findMatches(pattern: string, excluded: Exclusions, problems: Set<string
   // The literal end of a pattern rules out most other files, at a fraction of the cost of a match.
   const endings = patterns.map((it) => it.split(/[*?\]/]/).at(-1) ?? '');
 
+  const folded = patterns.map((it) => it.toLowerCase());
+  const foldedEndings = endings.map((it) => it.toLowerCase());
+  function noteIfNear(path: string): void {
+    const lower = path.toLowerCase();
+    if (wantsDirectories || !foldedEndings.some((it) => lower.endsWith(it))) return;
+    if (matchesPatterns(folded, lower) && !matchesPatterns(patterns, path) && !excluded.has(path))
+      nearMisses.add(path);
+  }
+
   function visit(directory: string, states: readonly PatternState[]): void {
     const entries = entriesOf(directory, problems);
     if (entries.some(({ name }) => isOwnDirectory(name))) excluded.load(directory);
     const literals = new Set(states.flatMap((it) => [...(literalNames([it]) ?? [])]));
     for (const entry of entries) {
       const { name } = entry;
-      if (entry.isFile() && !endings.some((it) => name.endsWith(it))) continue;
-      const next = isOwnDirectory(name) ? [] : followPatterns(states, name, effort);
-      if (next.length === 0) continue;
-      const isMatch = next.some(isFullyMatched);
-      if (!isMatch && entry.isFile()) continue;
       const path = directory + name;
+      const mayMatch = !entry.isFile() || endings.some((it) => name.endsWith(it));
+      const next = mayMatch && !isOwnDirectory(name) ? followPatterns(states, name, effort) : [];
+      const isMatch = next.some(isFullyMatched);
+      if (!isMatch && entry.isFile()) noteIfNear(path);
+      if (next.length === 0 || (!isMatch && entry.isFile())) continue;
       const target = entry.isSymbolicLink() || name.includes('\uFFFD') ? statOf(path) : entry;
       if (target === undefined) {
         const cause = entry.isSymbolicLink() ? 'a link to a missing file' : 'not named in UTF-8';

@@ -1,12 +1,12 @@
 /** Holds back the items whose files are still being written, and those whose files cannot be sent. */
-import { realpathSync } from 'node:fs';
 import type { Element } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Cli } from '../../cli.ts';
-import { isWithin, statOf } from '../../tasks/implied-inputs.ts';
+import { statOf } from '../../tasks/implied-inputs.ts';
 import { type ItemSource, localFilesOf } from '../item-files.ts';
 import { DueItems } from '../stream/due-items.ts';
+import { assertInside } from './confinement.ts';
 
 /** An item whose files have changed recently. */
 export interface Unsettled {
@@ -39,7 +39,7 @@ export async function examineItems(
       continue;
     }
     try {
-      for (const { local } of sources) assertInside(local);
+      assertInside(sources);
       const changedAtMs = lastChangeOf(sources);
       const known = changedAtMs === before.changedAtMs ? before.quietSinceMs : undefined;
       const quietSinceMs = known ?? Math.min(changedAtMs, now());
@@ -48,7 +48,7 @@ export async function examineItems(
         continue;
       }
       // In the survey of all items, one such error would stop the whole batch.
-      await DueItems.survey(cli, [], 1, [{ ...element, sources, directories: [] }]);
+      await DueItems.survey(cli, { common: [] }, 1, [{ ...element, sources, directories: [] }]);
       found.ready.push(element);
     } catch (error) {
       const suggestion = error instanceof MusterError ? error.suggestion : undefined;
@@ -66,10 +66,4 @@ function lastChangeOf(sources: readonly ItemSource[]): number {
     (latest, path) => Math.max(latest, statOf(path)?.ctimeMs ?? 0),
     0,
   );
-}
-
-/** A writer of the share could otherwise send the coordinator's own files to a task. */
-export function assertInside(path: string): void {
-  if (statOf(path) && !isWithin(realpathSync(path), process.cwd()))
-    throw new MusterError('PERMISSION_DENIED', `${path} leads out of the directory of the batch`);
 }

@@ -17,23 +17,24 @@ import { shellWords } from '../../../lib/command-text.ts';
 import { counted } from '../../../lib/counted-names.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
+import { formatSize } from '../../../lib/size.ts';
 import type { Cli } from '../../cli.ts';
-import { appendedFiles, localPrograms, scriptTextOf } from '../../tasks/implied-inputs.ts';
-import { sendInputs } from '../../tasks/inputs.ts';
-import { withInputs } from '../../tasks/prepare-spec.ts';
+import { localPrograms, scriptTextOf, statOf } from '../../tasks/implied-inputs.ts';
 import { commandsOf, commandsOfScript } from '../../tasks/shell-commands.ts';
+import { scopeOf } from '../../tasks/snapshot/snapshot.ts';
 import type { RunOptions } from '../../tasks/spec.ts';
 import { resumedStream, startArray } from '../actions.ts';
 import { ArrayDownload, type ArrayFetchOptions } from '../array-download.ts';
 import { type Common, planBatch } from '../batch.ts';
 import { readArray } from '../follow-array.ts';
-import { itemSources } from '../item-files.ts';
+import { itemFiles, localFilesOf } from '../item-files.ts';
 import { readTable } from '../lists.ts';
 import { loadPlan } from '../reuse/batch-plan.ts';
 import type { ItemStream } from '../stream/item-stream.ts';
+import { assertInside } from './confinement.ts';
 import { OwnResults } from './own-results.ts';
 import { expandWords } from './patterns.ts';
-import { assertInside, examineItems, type Unsettled } from './readiness.ts';
+import { examineItems, type Unsettled } from './readiness.ts';
 import { Tally } from './tally.ts';
 
 /** The number of failed items, and of entries that cannot be items, that the log names. */
@@ -122,21 +123,44 @@ export class ShareRun {
       });
     });
     const given = [...inputs, ...directories].map(({ path }) => path);
-    const appended = appendedFiles(commands).filter((path) => !given.includes(path));
-    for (const path of appended) assertInside(path);
-    const flags = appended.map((path) => ({ local: path, path }));
-    const [{ inputs: sent = [] } = {}] = await sendInputs(this.#cli, [flags]);
+    const options = {
+      ...this.#options,
+      sync: false,
+      input: given.map((path) => `${path}:${path}`),
+    };
+    const scope = scopeOf(this.#cli, commands, options, { hasTaskInputs: false });
+    const { files, directories: named, parents } = scope.named;
+    const sources = [...files, ...named].map((local) => ({
+      local,
+      path: local,
+      isDirectory: named.includes(local),
+      kind: 'implied' as const,
+    }));
+    assertInside(sources);
+    this.#own.load('');
+    // The batch's own results are not inputs of every item, however many of them a named directory has.
+    const others = localFilesOf(sources.filter(({ isDirectory }) => isDirectory)).filter(
+      (it) => !this.#own.has(it),
+    );
+    const isListed = others.length <= taskLimits.filesPerTaskMax / 2;
     const { output_changes: _changes, ...spec } = itemSpecOf(this.#spec);
-    const options = { ...this.#options, impliedFiles: [...given, ...appended] };
     return {
-      spec: withInputs({ ...spec, outputs: [...outputPatternsOf(this.#spec)] }, sent),
-      commands,
+      spec: { ...spec, outputs: [...outputPatternsOf(this.#spec)] },
       script,
       scripts,
       templates,
+      isShared: true,
       scanned: undefined,
       startedAtMs: Date.now(),
-      sourcesOf: itemSources({ templates, options, synced: undefined, isCode: false }),
+      filesOf: itemFiles({ templates, options, scope, synced: undefined, isCode: false }),
+      takeSnapshot: async () => ({
+        tree: undefined,
+        isWhole: false,
+        scannedAtMs: Date.now(),
+        listed: [...files, ...(isListed ? others : named)],
+        directories: [...parents, ...named],
+        confirmed: new Set(),
+      }),
     };
   }
 
@@ -193,13 +217,13 @@ export class ShareRun {
   /** Resolves with the items whose files have disappeared meanwhile. */
   async #runWhenReady(
     due: readonly Element[],
-    { sourcesOf }: Common,
+    { filesOf }: Common,
     runItems: (ready: readonly Element[]) => Promise<void>,
   ): Promise<ReadonlySet<Element>> {
     const gone = new Set<Element>();
     let ready: Element[] = [];
     const examine = async (items: Parameters<typeof examineItems>[1]) => {
-      const found = await examineItems(this.#cli, items, sourcesOf, Date.now);
+      const found = await examineItems(this.#cli, items, (it) => filesOf(it).sources, Date.now);
       for (const element of found.gone) gone.add(element);
       for (const { element } of found.refused) this.#tally.fail(element.values);
       await this.#name(found.refused, ({ reason }) => `cannot send an item: ${reason}`);
@@ -216,11 +240,41 @@ export class ShareRun {
         waitedMs += await this.#untilQuiet(unsettled);
         unsettled = await examine(unsettled);
       }
-      if (ready.length > 0) await runItems(ready.splice(0));
+      if (ready.length > 0) await this.#runBySize(ready.splice(0), filesOf, runItems);
       if (unsettled.length === 0 || waitedMs >= taskLimits.batchSettleMsMax) break;
     }
     await this.#name(unsettled, ({ element }) => `${shellWords(element.values)} is still changing`);
     return gone;
+  }
+
+  /** Runs an item whose files may not fit in the cluster last, so that it cannot stop the others. */
+  async #runBySize(
+    ready: readonly Element[],
+    filesOf: Common['filesOf'],
+    runItems: (ready: readonly Element[]) => Promise<void>,
+  ): Promise<void> {
+    const client = this.#client;
+    const room = await client.outlastOutage(() => client.request('POST /arrays/room', {}));
+    const sizeOf = (element: Element) =>
+      localFilesOf(filesOf(element).sources).reduce(
+        (sum, path) => sum + (statOf(path)?.size ?? 0),
+        0,
+      );
+    const large = new Set(ready.filter((element) => sizeOf(element) > room.free_bytes));
+    const others = ready.filter((element) => !large.has(element));
+    // If nothing fits, the cause is a full store and not one file.
+    if (others.length === 0 && large.size > 1) return await runItems(ready);
+    if (others.length > 0) await runItems(others);
+    for (const element of this.#isStopped ? [] : large)
+      await runItems([element]).catch(async (error: unknown) => {
+        if (
+          !(error instanceof MusterError) ||
+          !['STORAGE_FULL', 'PAYLOAD_TOO_LARGE'].includes(error.code)
+        )
+          throw error;
+        const item = `${shellWords(element.values)} (${formatSize(sizeOf(element))})`;
+        await this.#cli.note(printable(`muster: cannot send ${item}: ${errorText(error)}`));
+      });
   }
 
   /** Waits until these items have settled unless they change again. Resolves with the duration. */
@@ -243,6 +297,7 @@ export class ShareRun {
     const options = { files, stream, keepOrder, tagOf: this.#tagOf, ...(skipped && { skipped }) };
     this.#setProgress(`the items run as job array ${id}`);
     const array = await readArray(this.#cli, this.#client, id, options, this.#signal);
+    this.#tally.saveContents();
     await files.noteEnd(array);
     const nodes = describeNodeTotals(array.nodes);
     if (nodes !== null) await this.#cli.note(`muster: ${printable(nodes)}`);

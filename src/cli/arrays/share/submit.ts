@@ -46,7 +46,7 @@ export async function mapShare(cli: Cli, call: ShareCall, options: Options): Pro
     );
   const commands = call.isShell ? commandsOfScript(call.script) : commandsOf(call.command);
   const own = { ...options, input: (options.input ?? []).filter((it) => !hasPlaceholder(it)) };
-  const impliedFiles = cli.remoteCaller === null ? impliedFilesOf(commands, own, false) : [];
+  const impliedFiles = cli.remoteCaller === null ? impliedFilesOf(commands, own) : [];
   const outputs = options.output?.length ? localFlags(options.output) : ['.'];
   const spec: TaskSpec = {
     ...(await prepareSpec(cli, call.command, { ...own, impliedFiles }, false)),

@@ -14,10 +14,11 @@ const keyOf = (values: Words) => values.join('\0');
 export class Tally implements DownloadObserver {
   /** `completed` means that the results were saved. A later outcome replaces an earlier one. */
   readonly #outcomes = new Map<string, 'completed' | 'failed'>();
-  readonly #own: Pick<OwnResults, 'add'>;
+  readonly #own: Pick<OwnResults, 'add' | 'addContents'>;
+  readonly #contents: Delivered['files'] = [];
   cpuMs = 0;
 
-  constructor(own: Pick<OwnResults, 'add'>) {
+  constructor(own: Pick<OwnResults, 'add' | 'addContents'>) {
     this.#own = own;
   }
 
@@ -33,7 +34,13 @@ export class Tally implements DownloadObserver {
     this.#outcomes.set(keyOf(values), 'failed');
   }
 
+  /** Lists the content of the results that have arrived since the last call. Each call costs a flush. */
+  saveContents(): void {
+    this.#own.addContents(this.#contents.splice(0));
+  }
+
   expect(results: readonly JobArrayResultView[]): void {
+    this.saveContents();
     this.#own.add(
       results.flatMap((result) =>
         newPaths(
@@ -49,7 +56,13 @@ export class Tally implements DownloadObserver {
     const paths = newPaths(result, saved?.files ?? []);
     // Files that clash are moved to the directory of the job array, also those of earlier items.
     const clashes = `${task.array}/`;
+    // A result with the name of its item may be a copy of it, and must not hide that item.
+    const names = values.map((value) => textOfPath(posix.basename(value)));
+    const distinct = (saved?.files ?? []).filter(
+      ({ path }) => !names.includes(posix.basename(path)),
+    );
     this.#own.add(paths.map((path) => (path.startsWith(clashes) ? clashes : path)));
+    this.#contents.push(...distinct);
     this.cpuMs += task.usage?.cpu_ms ?? 0;
     const isWhole =
       saved?.withheld.every(({ isFailure }) => !isFailure) &&

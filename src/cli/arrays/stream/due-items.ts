@@ -14,8 +14,8 @@ import type { TreeEntry } from '../../../domain/tasks/spec.ts';
 import { succeeds } from '../../../lib/errors.ts';
 import type { Cli } from '../../cli.ts';
 import { statOf } from '../../tasks/implied-inputs.ts';
-import { entryBytes, listedShareOf, measureInput } from '../../tasks/inputs.ts';
-import { confirmSecrets, type ItemSource, mayBeSecret } from '../item-files.ts';
+import { confirmSecrets, entryBytes, listedShareOf, measureInput } from '../../tasks/inputs.ts';
+import type { ItemSource } from '../item-files.ts';
 import { planPathOf } from '../reuse/batch-plan.ts';
 
 /** A file uses at least one block of the controller's disk. */
@@ -41,6 +41,8 @@ interface Header {
   readonly directory: string;
   /** The inputs of all items. */
   readonly common: readonly TreeEntry[];
+  /** The directory is in a share, so no link may lead out of it. */
+  readonly isShared?: boolean;
   readonly fileBytes: number;
   readonly listedBytes: number;
 }
@@ -74,11 +76,11 @@ export class DueItems {
   /** Examines the files of the items without reading them. Rejects like `sendInputs`. */
   static async survey(
     cli: Cli,
-    common: readonly TreeEntry[],
+    shared: Pick<Header, 'common' | 'isShared'>,
     count: number,
     items: Iterable<Pick<DueItem, 'index' | 'values' | 'sources' | 'directories'>>,
   ): Promise<DueItems> {
-    const header = { directory: process.cwd(), common, fileBytes: 0, listedBytes: 0 };
+    const header = { directory: process.cwd(), ...shared, fileBytes: 0, listedBytes: 0 };
     const lines: string[] = [];
     const confirmed = new Set<string>();
     const suspects: ItemSource[] = [];
@@ -89,8 +91,8 @@ export class DueItems {
       let listedBytes = itemBytes + Buffer.byteLength(JSON.stringify([values, directories]));
       listedBytes += directories.length * entryBytes;
       for (const source of sources.filter(({ kind }) => kind !== 'present')) {
-        if (mayBeSecret(source)) suspects.push(source);
         if (!known.has(source.local)) {
+          if (!source.isDirectory) suspects.push(source);
           const size = sizeOfFile(source) ?? (await measureInput(cli, source, confirmed));
           fileBytes += size.bytes + size.count * blockBytes;
           const isArchived = size.count > 1 && size.listedBytes > listedShareOf(count);
@@ -109,7 +111,7 @@ export class DueItems {
       header.fileBytes += fileBytes;
       header.listedBytes += listedBytes;
     }
-    await confirmSecrets(cli, suspects);
+    await confirmSecrets(cli, suspects, confirmed);
     return new DueItems(header, lines, confirmed);
   }
 

@@ -7,11 +7,11 @@ import type { TreeEntry } from '../../../domain/tasks/spec.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { Cli } from '../../cli.ts';
 import { clearProgress } from '../../progress.ts';
-import { directoryEntries, statOf } from '../../tasks/implied-inputs.ts';
+import { directoryEntries, statOf, withInputs } from '../../tasks/implied-inputs.ts';
 import { sendInputs } from '../../tasks/inputs.ts';
-import { withInputs } from '../../tasks/prepare-spec.ts';
 import { type ItemSource, localFilesOf } from '../item-files.ts';
 import type { BatchPlan } from '../reuse/batch-plan.ts';
+import { assertInside } from '../share/confinement.ts';
 import type { DueItem, DueItems } from './due-items.ts';
 
 export interface UploadedPage {
@@ -39,11 +39,13 @@ export async function uploadPage(
   const gone = page.flatMap((item, at) => item.sources.filter((it) => !sources[at]?.includes(it)));
   if (gone[0])
     await cli.note(`${clearProgress(cli)}muster: ${printable(gone[0].local)} no longer exists`);
+  // A file can have become a link since its item was examined.
+  if (list.header.isShared) for (const all of sources) assertInside(all);
   const states = isRecorded
     ? sources.map((all) => localFilesOf(all).map((path) => observe(path, nowMs)))
     : [];
   const flags = sources.map((all) =>
-    all.flatMap(({ local, path, kind }) => (kind === 'present' ? [] : { local, path })),
+    all.flatMap(({ local, path, kind }) => (kind === 'present' ? [] : { local, path, kind })),
   );
   const sent = flags.some(({ length }) => length > 0)
     ? await sendInputs(cli, flags, {

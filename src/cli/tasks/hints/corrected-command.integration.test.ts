@@ -53,18 +53,18 @@ function run(line: string, failure: Partial<Failure> = {}) {
   return correction?.hint.replace(/.*muster run (.*?) -- .*/s, '$1');
 }
 
-test('the corrected command has the flags for the files that the script reads', (t) => {
-  const names = ['a.mov', 'b.mov', 'a.srt', 'b.srt', 'a.mp4', 'x.cfg', 'in/c.csv', 'in/n.h'];
-  const directory = enterProject(t, Object.fromEntries(names.map((name) => [name, ''])));
-  const mux = 'mux -c x.cfg {} {.}.srt -o {.}.mp4';
-  const notRead = { known: ['a.mov'], errorText: 'x.cfg: No such file or directory' };
+test('the hint for a missing local file is --sync', (t) => {
+  const directory = enterProject(t, { 'a.mov': '', 'x.cfg': '' });
+  const lacking = (path: string) => ({
+    known: ['a.mov'],
+    errorText: `${path}: No such file or directory`,
+  });
   assert.equal(
-    map(mux, 'a.mov b.mov', '-e TOKEN=secret', notRead),
-    `--input {.}.srt --input x.cfg -e TOKEN '${mux}' ::: *.mov`,
+    map('mux {}', 'a.mov', '-e TOKEN=secret', lacking('x.cfg')),
+    "--sync -e TOKEN 'mux {}' ::: a.mov",
   );
-  assert.match(map('wc {}', join(directory, 'a.mov')) ?? '', /relative paths/);
-  assert.equal(run('wc in/c.csv'), '--input in/c.csv:in/c.csv');
-  assert.equal(run('cc -Iin', { errorText: 'n.h: No such file or directory' }), '--input in');
+  const absolute = join(directory, 'a.mov');
+  assert.match(map('wc {}', absolute, '', lacking(absolute)) ?? '', /relative paths/);
 
   const damaged = { known: ['a.mov'], errorText: 'a.mov: invalid data' };
   assert.equal(map('encode {} {.}.mp4', 'a.mov', '', damaged), undefined);
@@ -102,7 +102,7 @@ test('a shell splits the printed line into the typed words, or no line is printe
   });
 });
 
-test('one correction has the packages and the inputs', (t) => {
+test('one correction has all packages', (t) => {
   enterProject(t, {
     'a.png': '',
     'a.mov': '',
@@ -120,26 +120,23 @@ test('one correction has the packages and the inputs', (t) => {
     map('tesseract {} {.}', 'a.png', '', { ...notFound, known: ['a.png'] }),
     "--packages tesseract 'tesseract {} {.}' ::: a.png",
   );
-  assert.equal(run('ffmpeg -i a.mov a.mp4', notFound), '--packages ffmpeg --input a.mov');
+  assert.equal(run('ffmpeg -i a.mov a.mp4', notFound), '--packages ffmpeg');
   assert.equal(
     run('Rscript boot.R', { ...notFound, known: ['boot.R'] }),
-    '--packages r-base,r-boot,r-jsonlite --input a.json',
+    '--packages r-base,r-boot,r-jsonlite',
   );
   assert.equal(
     run('python3 report.py', {
       errorText: "ModuleNotFoundError: No module named 'pandas'",
       known: ['report.py'],
     }),
-    '--packages python,pandas,scikit-learn --input helper.py --input data',
+    '--packages python,pandas,scikit-learn',
   );
   assert.equal(
     run('./job.sh', { errorText: './job.sh: 2: sox: not found', known: ['job.sh'] }),
     '--packages sox,jq',
   );
-  assert.equal(
-    run('gnuplot plot.gp', notFound),
-    '--packages gnuplot --input plot.gp --input data/1.csv:data/1.csv',
-  );
+  assert.equal(run('gnuplot plot.gp', notFound), '--packages gnuplot');
 });
 
 test('the project’s own files take precedence over the table', (t) => {
@@ -155,7 +152,7 @@ test('the project’s own files take precedence over the table', (t) => {
     run('python3 report.py', { spec: synced, errorText }),
     '--packages requirements.txt',
   );
-  assert.equal(run('node main.js', notFound), "--packages nodejs --setup 'npm ci' --sync");
+  assert.equal(run('node main.js', notFound), "--packages nodejs --setup 'npm ci'");
 });
 
 test('no hint names a package that is known only from an error or a script', (t) => {
@@ -182,12 +179,7 @@ test('with --sync, the correction adds what the task needs and the ignore files 
     'load.py': 'open(".env"), open("data/a.csv"), open("kept.csv")',
   });
   const errorText = "FileNotFoundError: [Errno 2] No such file or directory: 'data/a.csv'";
-  assert.equal(run('wc data/a.csv kept.csv', { spec: synced }), '--input data');
   assert.equal(run('python3 load.py', { spec: synced, errorText }), '--input data');
-  assert.equal(
-    map('cat data/{}.csv', 'a', '', { spec: synced, errorText }),
-    "--input data/{}.csv 'cat data/{}.csv' ::: a",
-  );
 
   assert.equal(run('python3 load.py', { spec: synced, errorText: 'ZeroDivisionError' }), undefined);
   assert.equal(run('wc kept.csv .venv/bin/python', { spec: synced }), undefined);

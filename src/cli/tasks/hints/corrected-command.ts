@@ -1,19 +1,14 @@
 /** Finds the packages and inputs that a failed command lacks, and prints it with them. */
 import { existsSync, readdirSync } from 'node:fs';
-import { posix } from 'node:path';
-import { hasSecretName, ignoredPartFinder } from '../../../client/sync/scan.ts';
-import {
-  type Element,
-  fillPath,
-  hasPlaceholder,
-} from '../../../core/tasks/arrays/model/placeholders.ts';
+import { ignoredPartFinder } from '../../../client/sync/scan.ts';
+import { hasSecretName } from '../../../client/sync/secrets.ts';
+import type { Element } from '../../../core/tasks/arrays/model/placeholders.ts';
+import { isMachineLocal } from '../../../domain/tasks/changed-files.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { printable } from '../../../lib/printable.ts';
 import { type Cli, commandName } from '../../cli.ts';
 import { innerPath, isFile } from '../implied-inputs.ts';
-import { forgottenFiles } from '../notices.ts';
-import { commandsOfScript } from '../shell-commands.ts';
-import { type LocalCode, readLocal, readLocalCode } from './local-code.ts';
+import { readLocal, readLocalCode } from './local-code.ts';
 import { missingPackages, type Spec } from './missing-packages.ts';
 
 type Words = readonly string[];
@@ -44,20 +39,11 @@ export interface Correction {
   readonly addsPackages: boolean;
 }
 
-/** The number of items whose files are looked for. */
-const checkedItemsMax = 1000;
 /** The number of items that are printed from a list that no glob describes. */
 const printedItemsMax = 50;
-/** With more files than this, the whole directory is sent. */
-const listedFilesMax = 6;
 
-const outputFlag = /^(-o|--out[\w-]*)$/;
-/** The last argument of these programs is their result, even if an earlier run has left that file. */
-const writesLastArgument = /^(ffmpeg|convert|magick|sox|cp|pdftotext|gdal_translate|gdalwarp)$/;
 const fileNotFound =
   /no such file|not found|cannot (open|find)|does not exist|ENOENT|No module named|No rule/i;
-/** Directories that hold an environment of this machine, which would not work on a node. */
-const localEnvironment = /(^|\/)(\.?venv|env|node_modules|__pycache__)(\/|$)/;
 
 const unknownPackageHint =
   'muster: hint: --packages installs programs and libraries on the nodes, by their names on conda-forge or as pip:NAME';
@@ -72,9 +58,9 @@ export function correctedCommand(
   failure: Failure,
   purpose?: string,
 ): Correction | undefined {
-  const { spec, known } = failure;
-  const local = readLocalCode([spec.setup ?? [], call.script].flat().join('\n'));
-  const evidence = { ...failure, code: local.code, readFile: readLocal };
+  const { spec } = failure;
+  const code = readLocalCode([spec.setup ?? [], call.script].flat().join('\n'));
+  const evidence = { ...failure, code, readFile: readLocal };
   const advice = spec.image === undefined ? missingPackages(spec, evidence) : undefined;
   const { packages = [], setup } = advice ?? {};
   const addsPackages = packages.length > 0 || setup !== undefined;
@@ -85,16 +71,9 @@ export function correctedCommand(
   // A line without the program would fail in the same way.
   if (!addsPackages && failure.neverStarted && unknown) return unknown;
 
-  const templates = templatesOf(call);
-  const outside = known && templates.read.flatMap(templates.pathsOf).find(isOutside);
-  const moved = outside === undefined ? undefined : outsideHint(cli, outside);
-  if (moved !== undefined) return { hint: moved, addsPackages: false };
-  const { errorText } = failure;
-  const suspectsFiles = addsPackages || fileNotFound.test(errorText);
-  const needsSync = setup !== undefined;
-  const inputs =
-    known && missingInputs(call, { spec, known, local, errorText, suspectsFiles, needsSync });
-  if (!addsPackages && !inputs?.cause) return unknown;
+  const inputs = missingInput(failure, call, cli);
+  if (inputs?.hint) return { hint: printable(`muster: hint: ${inputs.hint}`), addsPackages: false };
+  if (!addsPackages && !inputs) return unknown;
 
   const flags = [
     ...(packages.length > 0 ? ['--packages', packages.join(',')] : []),
@@ -114,108 +93,36 @@ export function correctedCommand(
   return { hint: `muster: hint: ${lead} ${remedy}`, addsPackages };
 }
 
-/** Sorts the words that are paths into those whose placeholders name local files, and those written. */
-function templatesOf({ script, elements: all }: Call) {
-  const elements = all.slice(0, checkedItemsMax);
-  const pathsOf = (text: string) =>
-    elements.flatMap((it) => fillPath(text, it)).map((it) => posix.normalize(it));
-  const commands = commandsOfScript(script);
-  const written = commands.flatMap(({ words, redirections }) => [
-    ...redirections.flatMap(({ operator, path }) => (/^>[|&]?$/.test(operator) ? path : [])),
-    ...words.filter((_, at) => outputFlag.test(words[at - 1] ?? '')),
-    ...(writesLastArgument.test(words[0] ?? '') && words.length > 2 ? words.slice(-1) : []),
-  ]);
-  const read = commands
-    .flatMap(({ words, redirections }) => [...words, ...redirections.map(({ path }) => path)])
-    .map((word) => word.replace(/^[\w-]+=/, ''))
-    .filter((text) => hasPlaceholder(text) && !/^-|[:$`*?\\%]/.test(text))
-    .filter((text) => !written.includes(text) && areLocal(pathsOf(text)));
-  return { pathsOf, read: [...new Set(read)], written: written.map((it) => posix.normalize(it)) };
-}
-
-interface InputEvidence {
-  readonly spec: Spec;
-  readonly known: Words;
-  readonly local: LocalCode;
-  readonly errorText: string;
-  /** Whether the files that only the scripts name may be the cause, or would be that of the next failure. */
-  readonly suspectsFiles: boolean;
-  readonly needsSync: boolean;
-}
-
-/** Returns the flags that send the missing files, and the reason if any is missing. */
-function missingInputs(
-  call: Call,
-  { spec, known, local, errorText, suspectsFiles, needsSync }: InputEvidence,
-) {
-  const { pathsOf, read, written } = templatesOf(call);
-  const directories = (spec.input_directories ?? []).map(({ path }) => `${path}/`);
-  const isInput = (path: string) =>
-    known.includes(path) || directories.some((top) => top === './' || `${path}/`.startsWith(top));
-  const scripts = local.code.flatMap(({ path }) => path || []);
-  const typed = forgottenFiles([call.script], known, isFile).filter(
-    (path) => !written.includes(path),
+/** Finds a file that the error names, which exists here but was not sent. */
+function missingInput({ spec, known, errorText }: Failure, call: Call, cli: Pick<Cli, 'env'>) {
+  if (known === undefined || !fileNotFound.test(errorText)) return undefined;
+  const paths = (errorText.match(/[^\s'"`‘’():,]+/g) ?? []).map((it) =>
+    it.replace(/^\/work\//, ''),
   );
-  const suspects = [...scripts, ...local.named, ...searchedDirectories(call, errorText)];
-  const files = [...new Set([...typed, ...(suspectsFiles ? suspects : [])])].filter(
-    (path) => !isInput(path) && !hasSecretName(path) && !localEnvironment.test(path),
-  );
-  // The task that has failed can be that of any item.
-  const isSent = (text: string) =>
-    call.elements.some((it) => fillPath(text, it).some((path) => isInput(posix.normalize(path))));
-  // Such files may as well be the results of other items.
-  const isSuspect = (text: string) =>
-    suspectsFiles || pathsOf(text).some((path) => errorText.includes(path));
-  const templates = read.filter(
-    (text) => !isSent(text) && isSuspect(text) && !pathsOf(text).some(isOutside),
-  );
-
-  const isProject = needsSync || files.length > listedFilesMax || files.includes('Makefile');
-  if (!spec.sync && !isProject) {
-    const [first] = [...templates.flatMap(pathsOf), ...files];
-    const flags = [...templates, ...files.map(inputValue)].flatMap((it) => ['--input', it]);
-    return { flags, cause: first && `${first} was not uploaded` };
-  }
-
-  const ignoredPartOf = ignoredPartFinder('.');
-  const ignoredTemplates = templates.filter((text) =>
-    pathsOf(text).slice(0, 10).some(ignoredPartOf),
-  );
-  const ignored = [...new Set(files.flatMap((path) => ignoredPartOf(path) ?? []))];
-  const flags = [...ignoredTemplates, ...ignored.map(inputValue)].flatMap((it) => ['--input', it]);
-  if (!spec.sync) return { flags: ['--sync', ...flags], cause: 'the project was not uploaded' };
-  const [first] = [...ignoredTemplates.flatMap(pathsOf), ...ignored];
-  return {
-    flags,
-    cause: first && `--sync left out ${first}, which .gitignore or .musterignore excludes`,
-  };
-}
-
-/** Returns the local directories in words such as `-Iinclude` that have a file which the error names. */
-function searchedDirectories({ script }: Call, errorText: string): Words {
-  const mentioned = new Set(errorText.match(/[\w-]+\.\w+/g));
-  return commandsOfScript(script)
-    .flatMap(({ words }) => words.slice(1))
-    .flatMap((word) => innerPath(word.replace(/^(-[IL]|[\w-]+=)/, '')) ?? [])
-    .filter((path) => namesIn(path).some((name) => mentioned.has(name)));
-}
-
-/** Without a destination, an input keeps only its base name. */
-const inputValue = (path: string) => (path.includes('/') ? `${path}:${path}` : path);
-
-function areLocal(paths: Words): boolean {
-  return paths.length > 0 && paths.every((path) => !/^\.\/?$/.test(path) && existsSync(path));
-}
-
-const isOutside = (path: string) => /^(\/|\.\.(\/|$))/.test(path);
-
-/** An item cannot be sent to such a path. Nodes have their own copies of system directories. */
-function outsideHint({ env }: Pick<Cli, 'env'>, path: string): string | undefined {
-  const isOwn = [env['HOME'], process.cwd(), '..'].some((top) => path.startsWith(`${top}/`));
-  if (!isOwn) return undefined;
-  return printable(
-    `muster: hint: ${path} was not uploaded; change to its directory, and list the files by relative paths`,
-  );
+  const isOwn = (path: string) =>
+    [cli.env['HOME'], process.cwd(), '..'].some((top) => path.startsWith(`${top}/`));
+  const isTyped = (path: string) =>
+    call.script.includes(path) || call.elements.some((it) => it.values.includes(path));
+  const outside = paths.find((path) => isOwn(path) && isTyped(path) && existsSync(path));
+  if (outside !== undefined)
+    return {
+      hint: `${outside} was not uploaded; change to its directory, and name the files by relative paths`,
+    };
+  const ignoredPartOf = spec.sync && !spec.implicit_sync ? ignoredPartFinder('.') : undefined;
+  // A project lacks only what has been named before the start, or what `.musterignore` lists.
+  if (spec.sync && !ignoredPartOf) return undefined;
+  const path = paths
+    .flatMap((it) => innerPath(it) ?? [])
+    .filter((it) => isFile(it) && !known.includes(it) && !hasSecretName(it) && !isMachineLocal(it))
+    .find((it) => ignoredPartOf === undefined || ignoredPartOf(it) !== undefined);
+  const ignored = path && ignoredPartOf?.(path);
+  if (path === undefined) return undefined;
+  return ignored
+    ? {
+        flags: ['--input', ignored.includes('/') ? `${ignored}:${ignored}` : ignored],
+        cause: `--sync left out ${path}, which .gitignore or .musterignore excludes`,
+      }
+    : { flags: ['--sync'], cause: `${path} was not uploaded` };
 }
 
 /** Returns undefined if the line would be too long, or could not be copied from a terminal. */

@@ -8,7 +8,7 @@ import { existsSync, realpathSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, sep } from 'node:path';
 import { fileError } from '../../../client/errors.ts';
-import { hasSecretName } from '../../../client/sync/scan.ts';
+import { hasSecretName } from '../../../client/sync/secrets.ts';
 import { archiveName } from '../../../core/packages/model/requirements.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { withSlashes } from '../../../lib/operating-system.ts';

@@ -191,7 +191,11 @@ test('a directory arrives the same whether it is listed or archived', async () =
     const listing = await run('--input data:in', script, root);
     const download = project({});
     await succeed(download, 'fetch', '--all', '@last');
-    assert.deepEqual(readdirSync(download), ['new'], 'unchanged inputs are not results');
+    assert.deepEqual(
+      readdirSync(download).toSorted(),
+      ['.muster', 'new'],
+      'unchanged inputs are not results',
+    );
     return listing;
   };
   const listed = await describe(1);
@@ -208,7 +212,7 @@ test('each item of a map can have a directory that is too large to list', async 
   );
   const flags = '--keep-order --input {} --input common --input packed'.split(' ');
   const items = ['large', 'medium', 'small', 'large'] as const;
-  const script = 'echo {} $(find * -type f | wc -l)';
+  const script = 'echo {} $(find $(ls) -type f | wc -l)';
   const { stdout } = await succeed(
     project(Object.fromEntries(files)),
     'map',

@@ -1,0 +1,67 @@
+/** Recognises a command that runs the user's own code, which can read any file of its directory. */
+import { posix } from 'node:path';
+import { importsOf } from '../hints/missing-packages.ts';
+import { beforeMove, innerPath, isFile, localPrograms, statOf } from '../implied-inputs.ts';
+import type { SimpleCommand } from '../shell-commands.ts';
+
+export const codeFile =
+  /\.(py|ipynb|r|[rq]md|sh|bash|[cm]?js|tsx|jl|pl|rb|m|lua|php|tcl|gpi?|gnuplot|smk|nf|mk|tex|typ|c|cc|cpp|cu|f90|go|rs|java)$/i;
+/** These programs treat a file of code like any other. */
+const handlesFiles =
+  /^(cat|head|tail|wc|grep|sed|awk|sort|diff|cmp|cp|mv|rm|ln|ls|stat|file|touch|chmod|test|\[\[?|echo|printf|tee|tar|zip|gzip|xz|zstd|\w+sum)$/;
+
+const readsDirectory = /^(ls|find|du|tree|tar|zip|grep|rg|pip3?)$/;
+
+/** Programs that work on their directory, and the files that show that it is one of theirs. */
+const projectTools: readonly (readonly [RegExp, readonly string[]])[] = [
+  [/^g?make$/, ['Makefile', 'makefile', 'GNUmakefile']],
+  [/^(cmake|ctest|ninja|meson)$/, ['CMakeLists.txt', 'build.ninja', 'meson.build']],
+  [/^(pytest|unittest|latexmk)$/, ['.']],
+  [
+    /^(uv|poetry|pdm|hatch|tox|nox|mypy|ruff)$/,
+    ['pyproject.toml', 'setup.py', 'tox.ini', 'noxfile.py'],
+  ],
+  [/^(npm|npx|yarn|pnpm|bun|deno|tsc|node)$/, ['package.json', 'deno.json']],
+  [/^cargo$/, ['Cargo.toml']],
+  [/^go$/, ['go.mod']],
+  [/^(mvn|gradle|sbt)$/, ['pom.xml', 'build.gradle', 'build.gradle.kts', 'build.sbt']],
+  [/^(bundle|rake)$/, ['Gemfile', 'Rakefile']],
+  [/^snakemake$/, ['Snakefile', 'workflow/Snakefile']],
+  [
+    /^(just|dvc|mkdocs|hugo|quarto|pixi)$/,
+    ['justfile', 'dvc.yaml', 'mkdocs.yml', 'hugo.toml', '_quarto.yml', 'pixi.toml'],
+  ],
+];
+
+export function runsLocalCode(commands: readonly SimpleCommand[]): boolean {
+  const before = beforeMove(commands);
+  if (localPrograms(before).length > 0 || before.some((it) => isLocalCode(it, '.'))) return true;
+  const directory = innerPath(commands[before.length]?.words[1] ?? '.');
+  if (directory === undefined) return false;
+  return commands.slice(before.length + 1).some((it) => isLocalCode(it, directory));
+}
+
+function isLocalCode({ words }: SimpleCommand, directory: string): boolean {
+  const [first = '', ...args] = words;
+  const program = posix.basename(first);
+  // To other programs, `.` is a destination or an expression.
+  if (readsDirectory.test(program) && args.some((it) => /^\.\/?$/.test(it)))
+    return directory === '.';
+  if (handlesFiles.test(program) || args.join() === '--version') return false;
+  const local = (path: string) => innerPath(path) && posix.join(directory, path);
+  const isCode = (word: string) => codeFile.test(word) && isFile(local(word) ?? '');
+  if (words.some(isCode)) return true;
+  const modules = /^python[\d.]*$/.test(program)
+    ? importsOf(`${args.join('\n')}\n ${args.join(' ')}`)
+    : [];
+  const isModule = (name: string) =>
+    [`${name}.py`, `${name}/__init__.py`, `${name}/__main__.py`].some(isCode);
+  if (modules.some(isModule)) return true;
+  // `node -e` and `node --test` differ, and only a test run reads the project without naming a file.
+  if (program === 'node' && !args.includes('--test')) return false;
+  return projectTools.some(
+    ([tool, marks]) =>
+      [program, ...modules].some((name) => tool.test(name)) &&
+      marks.some((it) => statOf(posix.join(directory, it))),
+  );
+}
