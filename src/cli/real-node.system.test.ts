@@ -289,6 +289,18 @@ test('inputs are uploaded, and only the requested outputs are downloaded', async
   assert.deepEqual((await readdir(cwd)).toSorted(), ['data.csv', 'out']);
 });
 
+test('files that only their node has are protected until they have been fetched', async () => {
+  const cwd = join(directory, 'only-copy');
+  await mkdir(cwd);
+  const script = 'mkdir many; cd many; seq 10001 | xargs touch';
+  const id = (await runCli(command('-d', script), { home, cwd })).stdout.trim();
+  await muster(`tasks wait ${id}`);
+  assert.match((await muster(`rm --yes ${id}`)).stderr, /--accept-loss/);
+  assert.equal((await muster(`fetch ${id} --all`, { cwd })).code, 0);
+  assert.equal((await readdir(join(cwd, 'many'))).length, 10_001);
+  assert.equal((await muster(`rm --yes ${id}`)).code, 0);
+});
+
 test('outputs of a detached task can be listed and fetched later', async () => {
   const cwd = join(directory, 'later');
   await mkdir(cwd);

@@ -29,7 +29,7 @@ interface ListedFile {
 const outputsView = viewOf<ListedFile>('path', {
   path: {},
   size_bytes: { title: 'size', as: formatSize, align: 'right' },
-  node: { title: 'retained on (1 day)' },
+  node: { title: 'retained on' },
 });
 
 /** Lists a task's output files, including those retained only on its node. */
@@ -72,7 +72,7 @@ async function listRetained(cli: Cli, client: MusterClient, id: string): Promise
 }
 
 function hasRetainedFiles(task: TaskView): boolean {
-  return task.outputs_missing || task.undeclared_files !== undefined;
+  return task.outputs_missing || (task.undeclared_files ?? task.only_on_node?.files) !== undefined;
 }
 
 const stillRunningNotice =

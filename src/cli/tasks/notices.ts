@@ -58,7 +58,8 @@ export function undeclaredNotice(task: TaskView, id = task.id): string | undefin
     return `muster: the files that the command wrote were not stored${cause}, and the node has no space to retain them`;
   if (examples.length === 0) return undefined;
   const names = printable(examples.join(', ')) + (count > examples.length ? ' …' : '');
-  return `muster: files that are not in --output stay on the node for up to a day (${names})${cause}; download them with: ${commandName()} fetch ${id} --all`;
+  const period = task.only_on_node?.files ? 'until you fetch them' : 'for up to a day';
+  return `muster: files that are not in --output stay on the node ${period} (${names})${cause}; download them with: ${commandName()} fetch ${id} --all`;
 }
 
 /** Explains why a running task is waiting again. Returns undefined for any other change of state. */

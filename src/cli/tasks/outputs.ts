@@ -145,7 +145,7 @@ export class Downloads {
    *   where an undeclared output could replace it.
    */
   async retained(
-    task: Pick<TaskView, 'id' | 'is_untrusted' | 'ended_at'>,
+    task: Pick<TaskView, 'id' | 'is_untrusted' | 'ended_at' | 'only_on_node'>,
     glob: string | null,
     options: Omit<Options, 'selection'> = {},
   ): Promise<Delivered> {
@@ -178,6 +178,8 @@ export class Downloads {
     this.#note(
       delivered.withheld.filter((it) => !it.isFailure && !it.path.includes('__pycache__/')),
     );
+    const isWhole = glob === null && skipped.length === 0 && delivered.skippedLinks.length === 0;
+    if (isWhole && task.only_on_node?.files) (await this.delivery()).savedRetained(task.id);
     if (skipped.length === 0) return delivered;
     throw new MusterError('CONFLICT', 'skipped files that already exist', {
       details: namesOf(skipped, skipped.length),

@@ -182,6 +182,11 @@ export class Delivery {
     return delivered;
   }
 
+  /** Records that all files which the task's node retains have been saved. `confirm` reports that. */
+  savedRetained(id: string): void {
+    this.#unconfirmed.push({ id, outputs: [], retained_files: true });
+  }
+
   /**
    * Flushes the saved files, and then reports the outputs of up to 100 tasks as fetched. If the report is
    * lost, the cluster only keeps them longer. Resolves with the joined files that met a conflict.

@@ -143,7 +143,7 @@ export class Recorder {
   async #stdoutOf({ task, stdout }: JobArrayResultView): Promise<Buffer | undefined> {
     const tail = Buffer.from(stdout.tail_base64, 'base64');
     if (tail.length === stdout.size_bytes) return tail;
-    const log = this.#client.readLog(task.id, { stream: 'stdout' });
+    const log = this.#client.readLog(task.id, { stream: 'stdout', confirms: false });
     const whole = await log.then(buffer).catch(() => undefined);
     return whole?.length === stdout.size_bytes ? whole : undefined;
   }
