@@ -32,7 +32,7 @@ class _Api:
         if path.endswith("/cancel"):
             self.cancelled.set()
         self.requests.append(f"{method} {path}")
-        return {"id": f"task{next(self._ids)}", "state": "queued"}
+        return {"id": f"task{next(self._ids)}", "state": "queued", "outputs": []}
 
     def submit(self, task: object, key: str) -> dict[str, str]:
         return self.json("POST", "/tasks", task)
@@ -50,7 +50,7 @@ class Workers(unittest.TestCase):
         self.assertTrue(self.api.cancelled.wait(60))
 
     def test_submission_is_repeated_with_one_key_while_the_cluster_is_unreachable(self) -> None:
-        outcomes = [MusterError("UNAVAILABLE", "the node cannot be reached"), {"id": "task", "state": "queued"}]
+        outcomes = [MusterError("UNAVAILABLE", "the node cannot be reached"), {"id": "task", "state": "queued", "outputs": []}]
         with mock.patch.object(self.api, "submit", side_effect=outcomes) as submit:
             self.assertEqual(self.pool.acquire({}, retry_seconds=60).task["id"], "task")
         first, second = submit.call_args_list

@@ -87,12 +87,11 @@ describe('job arrays', () => {
     );
   });
 
-  test('logs does not wait for a stopped node that has a long stdout, and names it', async () => {
+  test('logs prints the long stdout of a node that has stopped', async () => {
     const id = (await controller.expect('run', '--detach', '--each', '--', 'seq', '5000')).trim();
     await controller.expect('tasks', 'wait', id);
     await other.down();
     const { exitCode, stdout, stderr } = await controller.muster(['logs', id]);
-    assert.deepEqual([exitCode, stdout.match(/^controller: /gm)?.length], [1, 5000]);
-    assert.match(stderr, /the stdout of 1 item is missing.* on other;/s);
+    assert.deepEqual([exitCode, stdout.match(/^other: /gm)?.length], [0, 5000], stderr);
   });
 });

@@ -224,7 +224,8 @@ describe('checkpoints', () => {
     await untilSaved(id, 2);
     await until('the replaced file is deleted', () => !existsSync(blob));
     await worker.powerOff();
-    await controller.expect('nodes', 'remove', 'worker', '--yes');
+    // The node has the only copies of the unsaved checkpoints of an earlier test.
+    await controller.expect('nodes', 'remove', 'worker', '--yes', '--accept-loss');
     const { node } = await untilState(id, 'completed');
     assert.deepEqual([node, await stdoutOf(id)], ['controller', 'second\n']);
   });
