@@ -18,6 +18,7 @@ import inputs from '../../../clients/python/muster/_inputs.py' with { type: 'tex
 import joblib from '../../../clients/python/muster/_joblib.py' with { type: 'text' };
 import localState from '../../../clients/python/muster/_local_state.py' with { type: 'text' };
 import memory from '../../../clients/python/muster/_memory.py' with { type: 'text' };
+import merge from '../../../clients/python/muster/_merge.py' with { type: 'text' };
 import modules from '../../../clients/python/muster/_modules.py' with { type: 'text' };
 import options from '../../../clients/python/muster/_options.py' with { type: 'text' };
 import pace from '../../../clients/python/muster/_pace.py' with { type: 'text' };
@@ -58,6 +59,7 @@ export const pythonSources: Readonly<Record<string, string>> = {
   'muster/_joblib.py': joblib,
   'muster/_local_state.py': localState,
   'muster/_memory.py': memory,
+  'muster/_merge.py': merge,
   'muster/_modules.py': modules,
   'muster/_options.py': options,
   'muster/_pace.py': pace,
