@@ -84,7 +84,8 @@ async function startWorker(
       create: async () => record('create', '/t'),
       summarize: async () => {
         const empty = { size_bytes: 0, tail_base64: '' };
-        return { stdout: empty, stderr: empty, hasRoom: true };
+        const written = { files: [], count: 0, diskBytes: 0 };
+        return { stdout: empty, stderr: empty, written, hasRoom: true };
       },
       retire: async (_key: unknown, parts: RetainedParts) => void retired.push(parts),
     },
@@ -252,7 +253,9 @@ test('each hook adds to the report of the previous one, which decides what is re
   const reason = 'first; its files are retained on nas: muster fetch t!';
   assert.deepEqual(rig.results(), [['failed', reason]]);
   await rig.acknowledge();
-  assert.deepEqual(rig.retired, [{ output: false, work: true }]);
+  assert.deepEqual(rig.retired, [
+    { output: false, work: true, undeclaredBytes: 0, isOnlyCopy: true },
+  ]);
 });
 
 for (const cause of ['the command exits', 'the worker stops']) {
