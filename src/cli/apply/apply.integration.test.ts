@@ -145,10 +145,9 @@ test('an edit is applied as planned, and keeps the withheld values', async () =>
     /out of date/,
   );
   await old.muster(`${apply} --yes`);
-  assert.deepEqual(old.cluster.services.find('shop-app')?.spec.env, {
-    DB: 'canary',
-    LEVEL: 'debug',
-  });
+  // DB has the value of a secret, so it is delivered as one.
+  const { env, secrets = {} } = old.cluster.services.find('shop-app')?.spec ?? {};
+  assert.deepEqual([env, Object.values(secrets).includes('DB')], [{ LEVEL: 'debug' }, true]);
   assert.deepEqual(old.cluster.services.find('web')?.spec.env, { A: '1', TOKEN: 'canary' });
   assert.match(await old.muster(`deploy -f ${at('shop')} --copy --dry-run`), /~ env\.LEVEL/);
   await old.muster('services update shop-app -d --env B=1');

@@ -34,7 +34,7 @@ export function settleSecrets(deps: ProjectDeps, scope: Scope): DeploymentSecret
     ...Object.values(files).flatMap(({ secretVariables = [] }) => secretVariables),
     ...Object.keys(variables).filter((name) => variables[name]?.kind === 'secret'),
   ]);
-  const derived = protectVariables(scope, hidden);
+  const derived = protectVariables(scope, hidden, known?.secrets ?? []);
   const digests = { ...known?.secretDigests };
   const texts = [...Object.values(files), ...Object.values(variables)].map(({ text }) => text);
   for (const [name, value] of scope.secrets) {

@@ -23,21 +23,32 @@ export function secretValuesOf({ project, secrets }: Scope, earlier: readonly st
   return [...new Set(values)].filter((value) => value.length >= secretLengthMin);
 }
 
-/** Turns the variables that contain one of the values into secrets, and returns the names of those. */
-export function protectVariables(scope: Scope, values: readonly string[]): ReadonlySet<string> {
+function secretNameOf(service: string, variable: string): string {
+  const readable = `${service}_${variable}`;
+  const suffix = crc32(readable).toString(16).padStart(suffixLength, '0');
+  return `${readable.slice(0, taskLimits.secretNameLengthMax - suffixLength - 1)}_${suffix}`;
+}
+
+/**
+ * Turns the variables that contain one of the values into secrets, and returns the names of those.
+ * @param existing The project's secrets. A variable stays one, because a request may withhold the values.
+ */
+export function protectVariables(
+  scope: Scope,
+  values: readonly string[],
+  existing: readonly string[],
+): ReadonlySet<string> {
   const names = new Set<string>();
   const isSecret = (text: string) => values.some((value) => text.includes(value));
   for (const { name: service, spec, at } of scope.drafts.values()) {
     const moved = Object.entries(spec.env ?? {}).filter(
       ([variable, text]) =>
-        isSecret(text) &&
+        (isSecret(text) || existing.includes(secretNameOf(service, variable))) &&
         /^[A-Za-z_]\w*$/.test(variable) &&
         new TextEncoder().encode(text).length <= serviceLimits.secretBytesMax,
     );
     for (const [variable, text] of moved) {
-      const readable = `${service}_${variable}`;
-      const suffix = crc32(readable).toString(16).padStart(suffixLength, '0');
-      const name = `${readable.slice(0, taskLimits.secretNameLengthMax - suffixLength - 1)}_${suffix}`;
+      const name = secretNameOf(service, variable);
       const { [variable]: _moved, ...env } = spec.env ?? {};
       spec.env = env;
       spec.secrets = { ...spec.secrets, [name]: variable };
