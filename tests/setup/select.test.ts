@@ -18,7 +18,9 @@ const without = (files: readonly string[], others: readonly string[]) =>
 
 test('every test file belongs to a tier', () => {
   const all = globSync('{bench,console,src,tests,tools}/**/*.test.ts', { cwd: root });
-  const tiered = (['full', 'machines', 'peers', 'gpu', 'soak'] as const).flatMap((tier) => select(tier));
+  const tiered = (['full', 'machines', 'peers', 'gpu', 'soak'] as const).flatMap((tier) =>
+    select(tier),
+  );
   assert.ok(all.length > 0);
   assert.deepEqual(without(all, tiered), []);
 });
