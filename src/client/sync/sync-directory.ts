@@ -7,6 +7,7 @@ import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { packTimes } from '../../lib/packed-times.ts';
 import { archiveOf, archiveSize } from '../../lib/tar-writer.ts';
+import { openConfined } from '../confined-reads.ts';
 import { fileError } from '../errors.ts';
 import { type OnBytes, uploadBlob } from '../files.ts';
 import { timestampResolutionMs } from '../hash-cache.ts';
@@ -136,7 +137,7 @@ async function digestOf(
 
 function* chunksOf({ root }: ScannedDirectory, group: readonly ScannedEntry[]): Generator<Buffer> {
   try {
-    yield* archiveOf(fs, root, group);
+    yield* archiveOf({ ...fs, openSync: openConfined }, root, group);
   } catch (error) {
     if (!(error instanceof Error && 'path' in error)) throw error;
     throw fileError(error, String(error.path));
