@@ -18,6 +18,7 @@ import type { Admission } from '../admission/admission.ts';
 import type { BlobAccess } from '../controller/blob-access.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
+import { checkCanReachController } from '../share-batches/model.ts';
 import { type ScheduleView, schedules as scheduleEndpoints } from './api.ts';
 import { findSchedule, Schedules } from './controller.ts';
 import {
@@ -41,22 +42,26 @@ interface SubmissionDeps {
   readonly secrets: { digestOf(text: string): string };
 }
 
-export function schedulesModule(
-  { store, clock }: ControllerContext,
-  { later, copyFor }: SchedulesDeps,
-) {
+export function schedulesModule(context: ControllerContext, { later, copyFor }: SchedulesDeps) {
+  const { store, clock } = context;
   const schedules = new Schedules(store, clock, () => later().queue.wake(), copyFor);
   const module: ControllerModule = {
     start: () => schedules.start(),
     addEndpoints: (endpoints) =>
-      endpoints.add(scheduleEndpoints, scheduleOperations({ ...later(), schedules, clock })),
+      endpoints.add(
+        scheduleEndpoints,
+        scheduleOperations({ ...later(), schedules, clock, address: () => context.address() }),
+      ),
   };
   return { ...module, schedules };
 }
 
 /** Returns the handlers of the schedule endpoints. */
 export function scheduleOperations(
-  deps: SubmissionDeps & { readonly schedules: Schedules; readonly clock: Clock },
+  deps: SubmissionDeps & { readonly schedules: Schedules; readonly clock: Clock } & Pick<
+      ControllerContext,
+      'address'
+    >,
 ): Operations<typeof scheduleEndpoints, Call> {
   const { schedules, tasks, access, admission, blobAccess, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
@@ -108,6 +113,7 @@ export function scheduleOperations(
     const once = (['after', 'start_at', 'stdin'] as const).find((field) => requested[field]);
     if (once !== undefined) throw onlyOnce(once);
     if (requested.share_batch && overlap !== 'skip') throw cannotOverlap();
+    checkCanReachController(requested, deps.address());
     const { name = '' } = requested;
     const stored = [replaceable(caller).get(name)?.spec ?? []].flat();
     const fileSizes = await blobAccess.sizesOf(caller, [requested], { stored });

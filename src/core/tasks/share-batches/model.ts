@@ -1,6 +1,9 @@
 /** Validates the spec of a batch in a share. Admission checks its directories as the coordinator's mounts. */
+import type { ControllerAddress } from '../../../domain/cluster/join-messages.ts';
 import { isPattern } from '../../../domain/tasks/share-batch.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { isLoopback, splitHostPort } from '../../../lib/ip-address.ts';
 import { hasPlaceholder, parseScript } from '../arrays/model/placeholders.ts';
 
 /** The fields that a batch cannot have, each with its name on the command line. */
@@ -16,6 +19,17 @@ const excludedFields = {
 export function checkShareBatch(spec: TaskSpec): { field: string; details: string } | undefined {
   const details = spec.share_batch && problemOf(spec, spec.share_batch);
   return details === undefined ? undefined : { field: 'share_batch', details };
+}
+
+/** A coordinator has its own loopback interface. Throws UNSATISFIABLE, unless the spec accepts that. */
+export function checkCanReachController(spec: TaskSpec, address: ControllerAddress): void {
+  if (spec.share_batch === undefined || spec.queue_if_unsatisfiable) return;
+  const all = [address.https, ...(address.other_https ?? [])];
+  if (!all.every((it) => isLoopback(splitHostPort(it)?.host ?? ''))) return;
+  throw new MusterError('UNSATISFIABLE', 'a batch in a share cannot reach this controller', {
+    details: `the sandbox of the batch needs an address other than loopback, and the controller has only ${all.join(', ')}`,
+    suggestion: 'restart the controller with a network address in --bind, or without that flag',
+  });
 }
 
 function problemOf(spec: TaskSpec, batch: NonNullable<TaskSpec['share_batch']>) {

@@ -79,6 +79,13 @@ test('a coordinator submits only the spec of its batch, and its job arrays end w
   assert.match((await call(admin, `POST arrays/${id}/retry`, {})).text, /part of a batch/);
 });
 
+test('a batch is not saved if its sandbox could never reach the controller', async () => {
+  const { requirements: _none, queue_if_unsatisfiable: _queues, ...runnable } = spec;
+  const { status, text } = await call(admin, 'POST schedules', { spec: runnable, cron: '@daily' });
+  assert.equal(status, 422);
+  assert.match(text, /address other than loopback.*--bind/s);
+});
+
 test('a coordinator reaches no other work of its owner, and no other endpoint', async () => {
   const { share_batch: _, ...plain } = spec;
   const task = await expect(admin, 'POST tasks', plain);
