@@ -4,6 +4,7 @@
  */
 import { randomBytes, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Script } from 'node:vm';
 import type { WebSocket } from 'ws';
@@ -61,11 +62,19 @@ type CallResult = { readonly value?: unknown } | { readonly thrown: Thrown };
 /** An error thrown by a remote function. `stack` is the remote stack trace. */
 export class RemoteError extends Error {
   constructor({ name, message, stack }: Thrown) {
-    const hint = name === 'ReferenceError' ? ': a remote function can use only its arguments' : '';
-    super(message + hint);
+    super(message + hintFor(name, message));
     this.name = name;
     this.stack = stack;
   }
+}
+
+/** Explains an error that a local call would not have thrown. */
+function hintFor(name: string, message: string): string {
+  if (name === 'ReferenceError') return ': a remote function can use only its arguments';
+  const [, path] = /^ENOENT: [^']*'([^/][^']*)'/.exec(message) ?? [];
+  return path !== undefined && existsSync(path)
+    ? `: the node did not receive this local file; pass { task: { sync: (await syncDirectory(client, '.')).sync } }`
+    : '';
 }
 
 /** The worker's task has finished, either by failing (`isFault`) or by exiting normally. */

@@ -1,4 +1,4 @@
-"""Explains the errors that arise because a node has other packages than this process."""
+"""Explains the errors that arise because a node has other packages or files than this process."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ from ._distributions import NAME, dependencies_of, normalised, providers_of
 
 _DEPENDENCY_FILES = ("uv.lock", "requirements.txt", "environment.yml")
 _DIFFERENCES_MAX = 10
+_MESSAGE_LENGTH_MAX = 1000
+_NOT_FOUND = re.compile(r"no such file|not found|does not exist", re.I)
 
 
 class Origin(NamedTuple):
@@ -38,6 +40,22 @@ def add_hint(error: BaseException, origin: Origin, modules: Iterable[str], is_un
         local = frozenset(_worker.installed_versions().items())
         if hint := _hint(missing if is_installed_here else "", hashable, frozenset(modules), local):
             _append(error, hint)
+    elif path := _unsent_path(error):
+        inputs = json.dumps([path], ensure_ascii=False)
+        _append(error, f"the node did not receive this local path; pass inputs={inputs}, or sync=True for the directory")
+
+
+def _unsent_path(error: BaseException) -> Optional[str]:
+    """Returns the local file or directory that an error reports as missing on the node."""
+    if isinstance(error, FileNotFoundError) and isinstance(error.filename, (str, os.PathLike)):
+        candidates = [os.fspath(error.filename)]
+    else:
+        # Libraries such as NumPy and Arrow have the path only in their message.
+        text = " ".join(it[:_MESSAGE_LENGTH_MAX] for it in error.args if type(it) is str)
+        words = re.findall(r"[\w./-]*\w[./]\w+", text)
+        candidates = words if isinstance(error, FileNotFoundError) or _NOT_FOUND.search(text) else []
+    inner = (os.path.normpath(it) for it in candidates if isinstance(it, str) and not os.path.isabs(it))
+    return next((it for it in inner if not it.startswith("..") and it != "." and os.path.exists(it)), None)
 
 
 # Many calls can fail in the same way, and this function reads the metadata of all distributions.
@@ -63,6 +81,8 @@ def _append(error: BaseException, text: str) -> None:
     if isinstance(error, ImportError):
         error.msg = f"{error.msg}: {text}"
         error.args = (error.msg,)
+    elif isinstance(error, OSError) and isinstance(error.strerror, str):
+        error.strerror = f"{error.strerror} ({text})"
     elif len(error.args) == 1 and type(error.args[0]) is str:
         error.args = (f"{error.args[0]}: {text}",)
     else:
