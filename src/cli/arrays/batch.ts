@@ -37,8 +37,7 @@ import { SkippedItems } from './reuse/skipped-items.ts';
 import { syncedTreeOf } from './reuse/synced-tree.ts';
 import { EarlierResults, recipeOf } from './reuse/up-to-date.ts';
 import { DueItems } from './stream/due-items.ts';
-import { firstPageOf } from './stream/first-page.ts';
-import { uploadPage } from './stream/upload-page.ts';
+import { uploadFirstPage } from './stream/first-page.ts';
 
 type Words = readonly string[];
 
@@ -123,7 +122,7 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
     const whole = withInputs(sent, directoryEntries(shared, sent));
     const list = await DueItems.survey(
       cli,
-      { common: whole.inputs ?? [], ...(common.isShared && { isShared: true }) },
+      whole.inputs ?? [],
       chosen.length,
       chosen.values().map((element) => {
         const { sources, directories } = filesOf(element);
@@ -134,8 +133,10 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
         };
       }),
     );
-    const page = await firstPageOf(await cli.client(), list, given.detach === true);
-    const { items, inputs } = await uploadPage(cli, list, page, { isRecorded: Boolean(plan) });
+    const { items, inputs } = await uploadFirstPage(cli, list, {
+      isDetached: given.detach === true,
+      isRecorded: Boolean(plan),
+    });
     const selection = {
       spec: whole,
       items,
@@ -159,8 +160,6 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
 export interface Common {
   /** Without the snapshot. */
   readonly spec: TaskSpec;
-  /** The directory is in a share. */
-  readonly isShared?: boolean;
   /** The command line, and the texts of the local scripts that it runs. */
   readonly script: string;
   readonly scripts: Words;

@@ -18,14 +18,19 @@ function causeOf({ reason_code: code, usage }: TaskView): keyof typeof remedies 
 
 export class RetryAdvice {
   readonly #causes = new Set<ReturnType<typeof causeOf>>();
+  /** A retry cannot supply the files of an item that has never had them. */
+  #hasUnsent = false;
 
   /** Call this for each result. */
   readonly add = (task: TaskView): void => {
     if (task.state !== 'completed') this.#causes.add(causeOf(task));
+    this.#hasUnsent ||= task.state === 'failed' && task.attempt === 0;
   };
 
   /** @param action The words before the command, such as `retry them`. */
   async text(cli: Cli, { id, count, done, failed }: JobArrayView, action: string): Promise<string> {
+    if (this.#hasUnsent)
+      return `correct the cause, and ${action} by repeating the command with --reuse`;
     const command = `${action} with: ${commandName()} tasks retry ${id}`;
     // The advice is optional, and only the owner may list the inputs.
     const uploads = await uploadsOf(cli, id, 'array').catch(() => undefined);

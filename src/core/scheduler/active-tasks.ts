@@ -436,6 +436,13 @@ export class ActiveTasks {
     this.#ready.markRemoved(task);
   }
 
+  failUnplaced(at: Moment, taskId: string, reason: string): void {
+    const task = this.get(taskId);
+    if (task === undefined || task.isPlaced) return;
+    this.#transition(at.wallMs, task, 'failed', reason);
+    this.#ready.markRemoved(task);
+  }
+
   /**
    * Ends the current attempt, records it in the history, and moves the task to its next state.
    * @param verdict The next state according to the votes of a task with `verify`. Without a `state`,

@@ -95,6 +95,8 @@ export type DispatcherInput =
   /** Forgets the failures of a replica, and ends its backoff. */
   | { readonly type: 'retry'; readonly taskId: string }
   | { readonly type: 'gate'; readonly taskId: string; readonly reason: string | null }
+  /** Fails a task that has not been placed. */
+  | { readonly type: 'fail'; readonly taskId: string; readonly reason: string }
   | { readonly type: 'extend'; readonly taskId: string; readonly timeoutMs: number }
   | {
       readonly type: 'cancel';
@@ -303,6 +305,8 @@ export class Dispatcher {
         return;
       case 'cancel':
         return this.#cancel(at, input.taskId, input.reason, input.signal ?? 'SIGTERM');
+      case 'fail':
+        return this.#tasks.failUnplaced(at, input.taskId, input.reason);
       case 'requeue':
         return this.#requeue(input.taskId, input.reason);
       case 'retry':

@@ -32,7 +32,8 @@ export const taskTransitions: Readonly<
     assigned: 'the node of a lost attempt returned, and is still preparing it',
     running: 'the node of a lost attempt returned, and is still running it',
     completed: 'the last rank of a multi-node job has ended, and this rank had succeeded',
-    failed: 'the last rank of a multi-node job has ended, and this rank had failed first',
+    failed:
+      'the last rank of a multi-node job has ended, and this rank had failed first; or the files of an item could not be sent',
     timeout: 'the last rank of a multi-node job has ended, and this rank had timed out first',
     cancelled: 'the task was cancelled',
   },
@@ -40,6 +41,7 @@ export const taskTransitions: Readonly<
     assigned: 'a node was chosen',
     running: 'the node of a lost attempt returned, and is still running it',
     completed: 'the task reuses the result of an earlier task',
+    failed: 'the files of an item could not be sent',
     cancelled: 'the task was cancelled',
   },
   assigned: {

@@ -48,7 +48,7 @@ export async function examineItems(
         continue;
       }
       // In the survey of all items, one such error would stop the whole batch.
-      await DueItems.survey(cli, { common: [] }, 1, [{ ...element, sources, directories: [] }]);
+      await DueItems.survey(cli, [], 1, [{ ...element, sources, directories: [] }]);
       found.ready.push(element);
     } catch (error) {
       const suggestion = error instanceof MusterError ? error.suggestion : undefined;

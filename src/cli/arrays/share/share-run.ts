@@ -4,6 +4,7 @@
  */
 import { appendFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { confineReads } from '../../../client/confined-reads.ts';
 import { createOwnDirectory } from '../../../client/delivery/local-directory.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { describeNodeTotals } from '../../../core/tasks/arrays/model/node-totals.ts';
@@ -17,9 +18,8 @@ import { shellWords } from '../../../lib/command-text.ts';
 import { counted } from '../../../lib/counted-names.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
-import { formatSize } from '../../../lib/size.ts';
 import type { Cli } from '../../cli.ts';
-import { localPrograms, scriptTextOf, statOf } from '../../tasks/implied-inputs.ts';
+import { localPrograms, scriptTextOf } from '../../tasks/implied-inputs.ts';
 import { commandsOf, commandsOfScript } from '../../tasks/shell-commands.ts';
 import { scopeOf } from '../../tasks/snapshot/snapshot.ts';
 import type { RunOptions } from '../../tasks/spec.ts';
@@ -83,6 +83,8 @@ export class ShareRun {
     const cli = this.#cli;
     const tally = this.#tally;
     const common = await this.#enterDirectory();
+    // A writer of the share could otherwise send this process's own files to a task.
+    using _ = confineReads('.', this.#options.outputDir);
     await this.#finishEarlierArrays();
     const all = await this.#findItems();
     this.#elements = all;
@@ -149,7 +151,6 @@ export class ShareRun {
       script,
       scripts,
       templates,
-      isShared: true,
       scanned: undefined,
       startedAtMs: Date.now(),
       filesOf: itemFiles({ templates, options, scope, synced: undefined, isCode: false }),
@@ -240,41 +241,11 @@ export class ShareRun {
         waitedMs += await this.#untilQuiet(unsettled);
         unsettled = await examine(unsettled);
       }
-      if (ready.length > 0) await this.#runBySize(ready.splice(0), filesOf, runItems);
+      if (ready.length > 0) await runItems(ready.splice(0));
       if (unsettled.length === 0 || waitedMs >= taskLimits.batchSettleMsMax) break;
     }
     await this.#name(unsettled, ({ element }) => `${shellWords(element.values)} is still changing`);
     return gone;
-  }
-
-  /** Runs an item whose files may not fit in the cluster last, so that it cannot stop the others. */
-  async #runBySize(
-    ready: readonly Element[],
-    filesOf: Common['filesOf'],
-    runItems: (ready: readonly Element[]) => Promise<void>,
-  ): Promise<void> {
-    const client = this.#client;
-    const room = await client.outlastOutage(() => client.request('POST /arrays/room', {}));
-    const sizeOf = (element: Element) =>
-      localFilesOf(filesOf(element).sources).reduce(
-        (sum, path) => sum + (statOf(path)?.size ?? 0),
-        0,
-      );
-    const large = new Set(ready.filter((element) => sizeOf(element) > room.free_bytes));
-    const others = ready.filter((element) => !large.has(element));
-    // If nothing fits, the cause is a full store and not one file.
-    if (others.length === 0 && large.size > 1) return await runItems(ready);
-    if (others.length > 0) await runItems(others);
-    for (const element of this.#isStopped ? [] : large)
-      await runItems([element]).catch(async (error: unknown) => {
-        if (
-          !(error instanceof MusterError) ||
-          !['STORAGE_FULL', 'PAYLOAD_TOO_LARGE'].includes(error.code)
-        )
-          throw error;
-        const item = `${shellWords(element.values)} (${formatSize(sizeOf(element))})`;
-        await this.#cli.note(printable(`muster: cannot send ${item}: ${errorText(error)}`));
-      });
   }
 
   /** Waits until these items have settled unless they change again. Resolves with the duration. */

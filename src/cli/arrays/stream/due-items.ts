@@ -11,7 +11,7 @@ import type { JobArrayView } from '../../../core/tasks/arrays/api.ts';
 import type { Element } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { TreeEntry } from '../../../domain/tasks/spec.ts';
-import { succeeds } from '../../../lib/errors.ts';
+import { succeeds, toMusterError } from '../../../lib/errors.ts';
 import type { Cli } from '../../cli.ts';
 import { statOf } from '../../tasks/implied-inputs.ts';
 import { confirmSecrets, entryBytes, listedShareOf, measureInput } from '../../tasks/inputs.ts';
@@ -41,8 +41,6 @@ interface Header {
   readonly directory: string;
   /** The inputs of all items. */
   readonly common: readonly TreeEntry[];
-  /** The directory is in a share, so no link may lead out of it. */
-  readonly isShared?: boolean;
   readonly fileBytes: number;
   readonly listedBytes: number;
 }
@@ -73,14 +71,17 @@ export class DueItems {
     this.confirmed = confirmed;
   }
 
-  /** Examines the files of the items without reading them. Rejects like `sendInputs`. */
+  /**
+   * Examines the files of the items without reading them. Rejects like `sendInputs`, except for
+   * a file that is unreadable or too large, whose item fails later.
+   */
   static async survey(
     cli: Cli,
-    shared: Pick<Header, 'common' | 'isShared'>,
+    common: Header['common'],
     count: number,
     items: Iterable<Pick<DueItem, 'index' | 'values' | 'sources' | 'directories'>>,
   ): Promise<DueItems> {
-    const header = { directory: process.cwd(), ...shared, fileBytes: 0, listedBytes: 0 };
+    const header = { directory: process.cwd(), common, fileBytes: 0, listedBytes: 0 };
     const lines: string[] = [];
     const confirmed = new Set<string>();
     const suspects: ItemSource[] = [];
@@ -93,7 +94,9 @@ export class DueItems {
       for (const source of sources.filter(({ kind }) => kind !== 'present')) {
         if (!known.has(source.local)) {
           if (!source.isDirectory) suspects.push(source);
-          const size = sizeOfFile(source) ?? (await measureInput(cli, source, confirmed));
+          const size =
+            sizeOfFile(source) ??
+            (await measureInput(cli, source, confirmed).catch(sizeOfUnsendable));
           fileBytes += size.bytes + size.count * blockBytes;
           const isArchived = size.count > 1 && size.listedBytes > listedShareOf(count);
           known.set(source.local, isArchived ? archivedBytes : size.listedBytes);
@@ -170,6 +173,12 @@ export class DueItems {
     }
   }
 
+  /** Whether an item exceeds the free space. If several items do and none fits, the store is full instead. */
+  isTooLarge({ fileBytes }: DueItem, freeBytes: number): boolean {
+    const fits = (item: DueItem) => item.fileBytes > 0 && item.fileBytes <= freeBytes;
+    return fileBytes > freeBytes && (this.count === 1 || this.from(0).some(fits));
+  }
+
   /** Returns the items from a position on that fit in both limits, and at least one. */
   page(position: number, fileBytesMax: number, listedBytesMax: number): readonly DueItem[] {
     const items: DueItem[] = [];
@@ -183,6 +192,12 @@ export class DueItems {
     }
     return items;
   }
+}
+
+function sizeOfUnsendable(error: unknown): Awaited<ReturnType<typeof measureInput>> {
+  const { code } = toMusterError(error);
+  if (code !== 'PERMISSION_DENIED' && code !== 'PAYLOAD_TOO_LARGE') throw error;
+  return { count: 0, bytes: 0, listedBytes: 0 };
 }
 
 /** Returns undefined unless the source is a readable file with an ordinary path, as nearly all are. */

@@ -1,4 +1,4 @@
-/** Decides which items are submitted with their job array, and whether a detached batch can fit. */
+/** Uploads the items that are submitted with their job array, and decides whether a detached batch can fit. */
 import { hashFile } from '../../../client/files.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { blobBatchLimits } from '../../../core/task-files/model/blob-batch.ts';
@@ -6,27 +6,32 @@ import { aheadBytesOf } from '../../../core/tasks/arrays/model/awaited-items.ts'
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { formatSize } from '../../../lib/size.ts';
-import { blockBytes, type DueItem, type DueItems } from './due-items.ts';
+import type { Cli } from '../../cli.ts';
+import { blockBytes, type DueItems } from './due-items.ts';
 import { pageFileBytes, pageListedBytesMax } from './item-stream.ts';
+import { type UploadedPage, uploadPage } from './upload-page.ts';
 
 /** A list of up to this size needs only one request. The spec and the indexes use the rest. */
 const wholeListBytesMax = taskLimits.requestBytesMax / 2;
 
 /** Rejects with STORAGE_FULL if the batch is detached, and the store has no room for all of its files. */
-export async function firstPageOf(
-  client: MusterClient,
+export async function uploadFirstPage(
+  cli: Cli,
   list: DueItems,
-  isDetached: boolean,
-): Promise<readonly DueItem[]> {
+  { isDetached, isRecorded }: { readonly isDetached: boolean; readonly isRecorded: boolean },
+): Promise<UploadedPage> {
   const { fileBytes, listedBytes } = list.header;
-  if (fileBytes <= pageFileBytes.min && listedBytes <= wholeListBytesMax) return [...list.from(0)];
+  if (fileBytes <= pageFileBytes.min && listedBytes <= wholeListBytesMax)
+    return await uploadPage(cli, list, [...list.from(0)], { isRecorded });
+  const client = await cli.client();
   const room = await client.outlastOutage(() => client.request('POST /arrays/room'));
   if (isDetached && !(await fitsIn(client, list, room.free_bytes)))
     throw new MusterError('STORAGE_FULL', 'the files of the batch do not fit on the controller', {
       details: `they need ${formatSize(fileBytes)}, and ${formatSize(room.free_bytes)} are available; no task was submitted`,
       suggestion: 'run the command without --detach, so that finished items make room for the next',
     });
-  return list.page(0, Math.min(pageFileBytes.min, aheadBytesOf(room)), pageListedBytesMax);
+  const page = list.page(0, Math.min(pageFileBytes.min, aheadBytesOf(room)), pageListedBytesMax);
+  return await uploadPage(cli, list, page, { isRecorded, finalFreeBytes: room.free_bytes });
 }
 
 /** Reads files only if the answer depends on which of them the cluster has already. */

@@ -10,7 +10,7 @@ import { type MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Cli } from '../../cli.ts';
 import { type BatchPlan, extendPlan } from '../reuse/batch-plan.ts';
 import type { DueItem, DueItems } from './due-items.ts';
-import { uploadPage } from './upload-page.ts';
+import { retryPauseMs, uploadPage } from './upload-page.ts';
 
 /** The files in one page. The first page is the smallest, so that the first item starts at once. */
 export const pageFileBytes = { min: 1 << 20, max: 64 << 20 } as const;
@@ -22,9 +22,8 @@ const growthMax = 4;
 const roomPauseMs = { min: 50, max: 1000 } as const;
 /** With no item left to end, the controller gets this long to delete files before the upload is tried. */
 const evictionMs = 6000;
-const retryPauseMs = 2000;
-/** How often an upload is tried if a file changes meanwhile, or if the store is full and nothing runs. */
-const triesMax: Partial<Record<MusterError['code'], number>> = { CONFLICT: 3, STORAGE_FULL: 15 };
+/** How often an upload is tried if the store is full and nothing runs. */
+const triesMax = 15;
 
 interface StreamOptions {
   readonly plan: BatchPlan | undefined;
@@ -44,6 +43,8 @@ export class ItemStream {
   /** The files of the items before `position`, and the part of the next page that has been uploaded. */
   readonly #sent = { position: 0, bytes: 0, partBytes: 0 };
   #waitsForEviction = true;
+  /** The latest free space in the store, and the most that it has had for this batch. */
+  readonly #room = { freeBytes: 0, mostBytes: 0 };
   #adding: Promise<unknown> = Promise.resolve();
 
   constructor(
@@ -84,14 +85,13 @@ export class ItemStream {
     try {
       for (let tries = 0; this.awaitedCount > 0 && this.#array.ended_at === null;) {
         const page = await this.#nextPage(tries > 0, signal);
-        const error = page && (await this.#send(page).then(() => undefined, toMusterError));
+        const error = page && (await this.#send(page, tries).then(() => undefined, toMusterError));
         if (error === undefined) {
           tries = 0;
           continue;
         }
-        const mayClear = error.code === 'STORAGE_FULL' && this.#isBusy;
-        tries = mayClear ? 1 : tries + 1;
-        if (tries >= (triesMax[error.code] ?? 0)) throw error;
+        tries = this.#isBusy ? 1 : tries + 1;
+        if (error.code !== 'STORAGE_FULL' || tries >= triesMax) throw error;
         this.#pageBytes = 0;
         await delay(retryPauseMs, undefined, { signal });
       }
@@ -126,6 +126,8 @@ export class ItemStream {
         this.#client.request('POST /arrays/room', request),
       );
       this.#update(room.array ?? this.#array);
+      this.#room.freeBytes = room.free_bytes;
+      this.#room.mostBytes = Math.max(this.#room.mostBytes, room.free_bytes + room.held_bytes);
       if (this.awaitedCount === 0 || this.#array.ended_at !== null) return undefined;
       const aheadBytes = isDetached ? Number.POSITIVE_INFINITY : aheadBytesOf(room);
       // Several pages should fit, because only a whole page makes room again.
@@ -140,12 +142,17 @@ export class ItemStream {
     }
   }
 
-  async #send(page: readonly DueItem[]): Promise<void> {
+  /** @param tries How often the page has been rejected while nothing ran. */
+  async #send(page: readonly DueItem[], tries: number): Promise<void> {
     const { plan } = this.#options;
+    const { freeBytes, mostBytes } = this.#room;
+    // The download of results frees only the space that the batch has had before.
+    const isFinal = tries + 1 >= triesMax || (tries > 0 && (page[0]?.fileBytes ?? 0) > mostBytes);
     const startMs = performance.now();
     this.#sent.partBytes = 0;
     const { items, inputs } = await uploadPage(this.#cli, this.#list, page, {
       isRecorded: plan !== undefined,
+      finalFreeBytes: isFinal && !this.#isBusy ? freeBytes : undefined,
       onBytes: (count) => (this.#sent.partBytes += count),
     });
     const request = { id: this.#array.id, offset: this.#sent.position, items };

@@ -148,6 +148,29 @@ describe('a streamed batch', { skip: smallDiskSkipReason }, () => {
     assert.equal((await arrays()).length, arrayCount);
   });
 
+  for (const position of [0, 3])
+    test(`item ${position + 1} fails alone if its file is larger than the store`, async () => {
+      await newUser(`filming-${position}`);
+      const { directory, names, assertConverted } = collection(6, 400_000);
+      fs.writeFileSync(join(directory, 'video'), randomBytes((quotaMiB + 1) << 20));
+      const args = ['map', command, ':::', ...names.toSpliced(position, 0, 'video')];
+      const { code, stderr } = await runCli(args, optionsIn(directory, user));
+      assert.equal(code, 1, stderr);
+      assert.match(stderr, /item video .* failed: its files could not be sent: they need 9.* room/);
+      assert.match(stderr, /repeating the command with --reuse/);
+      assertConverted();
+    });
+
+  test('an item whose file never has its reported size fails alone, and the order is kept', async () => {
+    const { directory } = collection(2, 10);
+    // Like a growing file, it has more content than stat(2) has reported.
+    fs.symlinkSync('/proc/uptime', join(directory, 'recording'));
+    const args = ['map', '--keep-order', 'wc -c', ':::', '1.bin', 'recording', '2.bin'];
+    const { code, stdout, stderr } = await runCli(args, optionsIn(directory));
+    assert.deepEqual([code, stdout], [1, '10 1.bin\n10 2.bin\n'], stderr);
+    assert.match(stderr, /item recording .* failed: .*changed while it was being sent/);
+  });
+
   test('a retry replaces the file of a later item', async () => {
     const { directory, names } = collection(4, 700_000);
     fs.writeFileSync(join(directory, '4.bin'), '');

@@ -16,7 +16,7 @@ import {
 import { lossFields, Removal } from '../../../platform/removals/api.ts';
 import { IsSummary, PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
 import { retryFields } from '../model/retry-changes.ts';
-import { resultsMax, talliedNodesMax } from './limits.ts';
+import { itemErrorLengthMax, resultsMax, talliedNodesMax } from './limits.ts';
 
 export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
 
@@ -216,6 +216,14 @@ const Items = Type.Array(
       inputs: Type.Optional(Type.Array(TreeEntry, { maxItems: taskLimits.filesPerTaskMax })),
       input_directories: Type.Optional(
         Type.Array(InputDirectory, { maxItems: taskLimits.filesPerTaskMax }),
+      ),
+      error: Type.Optional(
+        Type.String({
+          minLength: 1,
+          maxLength: itemErrorLengthMax,
+          pattern: '^[^\\u0000-\\u001f]*$',
+          description: 'why the client cannot supply the item; its task fails with this reason',
+        }),
       ),
     },
     closed,

@@ -23,3 +23,5 @@ export const cachedPagesBytesMax = 16 << 20;
 export const pageBytesMin = 1024;
 /** A retry of a streamed job array can replace or restore the inputs of this many items. */
 export const listedItemsMax = 100_000;
+/** The length of the `error` of an item. A longer one is rejected. */
+export const itemErrorLengthMax = 500;

@@ -315,6 +315,7 @@ export class Queue implements NodeTracker {
       request,
       failedOn,
       acceptsId,
+      failure: _failure,
       ...of
     }: Pick<TaskRecord, 'owner' | 'spec'> & SubmissionOrigin & Partial<Omit<NewGroupTask, 'spec'>>,
     id?: string,
@@ -816,6 +817,10 @@ export class Queue implements NodeTracker {
       for (const task of stop) handle({ type: 'cancel', ...task });
       const tasks = start.map((task) => this.#newTask(task));
       if (tasks.length > 0) handle({ type: 'submit', tasks });
+      for (const [position, { id: taskId }] of tasks.entries()) {
+        const reason = start[position]?.failure;
+        if (reason !== undefined) handle({ type: 'fail', taskId, reason });
+      }
       return steps;
     });
   }

@@ -18,6 +18,8 @@ export interface NewGroupTask {
   readonly spec: AdmittedSpec;
   readonly group: TaskGroup;
   readonly request?: RequestContext | undefined;
+  /** The task fails with this reason as soon as it is created. */
+  readonly failure?: string | undefined;
   /** Called with random ids until it accepts one, for a task whose address is derived from its id. */
   readonly acceptsId?: (id: string) => boolean;
 }

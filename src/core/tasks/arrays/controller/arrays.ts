@@ -435,6 +435,7 @@ export class JobArrays implements Reconciler {
         spec,
         group: { kind: 'array', id, generation, index },
         request: array.request,
+        failure: turn.errorAt(position),
       });
     }
     const backlog = array.count - turn.progress.next + turn.progress.again;

@@ -362,6 +362,10 @@ export class ArrayTurn {
     return others;
   }
 
+  errorAt(position: number): string | undefined {
+    return this.#itemAt(position)?.error;
+  }
+
   #takeRetries(count: number): number[] {
     const taken: number[] = [];
     for (let block = 0; taken.length < count; block++) {
@@ -389,7 +393,9 @@ export class ArrayTurn {
     const position = positionOfIndex(this.#array, index);
     const { done, failed, cancelled, ended } = this.progress;
     const isFirst =
-      awaitsDependencies(this.#array, this.progress) && !isSkipped(this.#array, index);
+      awaitsDependencies(this.#array, this.progress) &&
+      !isSkipped(this.#array, index) &&
+      this.errorAt(position) === undefined;
     const blocked = { blockedBecause: reason, isBlockedOnRequest: Boolean(cancelReason) };
     const counted = {
       ...this.progress,

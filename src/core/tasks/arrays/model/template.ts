@@ -25,6 +25,8 @@ export interface ArrayItem {
   /** Input files for this element, in addition to the template's. */
   readonly inputs?: TreeEntry[];
   readonly input_directories?: InputDirectory[];
+  /** Why the client could not supply the item. Its task fails with this reason, and never runs. */
+  readonly error?: string;
   /** Id of the node that this element is pinned to. */
   readonly node?: string;
 }
