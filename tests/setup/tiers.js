@@ -52,7 +52,7 @@ export const endToEndPaths = {
   shares: ['e2e/shares/shares'],
   sleep: ['e2e/nodes/sleep'],
   slurm: ['e2e/clients/slurm-commands'],
-  'task-files': ['e2e/tasks/checkpoints'],
+  'task-files': ['e2e/tasks/checkpoints', 'e2e/tasks/local-runs'],
   tasks: ['e2e/tasks/arrays', 'e2e/tasks/checkpoints'],
   terminals: ['e2e/terminals/terminal', 'e2e/terminals/debugging'],
   volumes: ['e2e/volumes/volumes', 'e2e/volumes/volume-replication', 'e2e/volumes/replaced-disk'],

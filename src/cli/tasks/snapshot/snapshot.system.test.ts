@@ -1,13 +1,16 @@
-/** Tests which local files a command gets without a flag, and that it then leaves what a local run leaves. */
+/** Tests which local files a command gets without a flag, and when the user must decide. */
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import * as fc from '../../../../tests/support/properties.ts';
-import { readTree, type Tree, withNode } from '../../../client/delivery/testing.ts';
+import { musterCommand } from '../../../../tests/support/muster-program.ts';
+import { until } from '../../../../tests/support/until.ts';
+import { type Tree, withNode } from '../../../client/delivery/testing.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { runCli } from '../../testing.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import { cliEnvironment, runCli } from '../../testing.ts';
 
 const node = withNode();
 const { muster, succeed, project } = node;
@@ -88,60 +91,65 @@ test('a secret stays behind, however its file was chosen', async () => {
   }
 });
 
-const path = fc
-  .constantFrom('a', 'b.txt', 'c d', 'sub/e', 'sub/.f', 'sub/deep/g.csv')
-  .map((it) => `'${it}'`);
-const operation = fc.oneof(
-  ...[
-    'cat %',
-    'test -e % && echo found',
-    'echo more >> %',
-    'echo new > %',
-    'rm -f %',
-    'chmod u+x %',
-    'chmod go-r %',
-  ].map((text) => path.map((one) => text.replace('%', one))),
-  fc.tuple(path, path).map(([from, to]) => `mv ${from} ${to}`),
-  fc.tuple(path, path).map(([from, to]) => `cp ${from} ${to}`),
-  fc.constantFrom('ls -A sub', 'rm -r sub', 'mkdir -p sub/deep', 'ln -s b.txt link', 'cat sub/*'),
-);
-const tree = fc.dictionary(
-  path.map((it) => it.slice(1, -1)),
-  fc.constantFrom('1\n', '22\n', ''),
-);
-
-/** Includes the directories and the modes. */
-function stateOf(directory: string): readonly string[] {
-  const contents = readTree(directory);
-  return fs
-    .readdirSync(directory, { recursive: true, encoding: 'utf8' })
-    .filter((it) => !it.startsWith('.muster'))
-    .map((it) => `${it} ${fs.lstatSync(join(directory, it)).mode.toString(8)} ${contents[it]}`)
-    .toSorted();
+/** Runs a command on a terminal, and types the answer to its question. Resolves with all that it prints. */
+async function answering(answer: string, cwd: string, ...args: readonly string[]): Promise<string> {
+  const env = { ...cliEnvironment(node.optionsIn(cwd)), SHELL: '/bin/sh' };
+  const line = shellWords([...musterCommand, ...args]);
+  const terminal = spawn('script', ['-qec', line, '/dev/null'], { cwd, env });
+  let output = '';
+  terminal.stdout.on('data', (chunk) => {
+    const wasAsked = output.includes('[n]amed ones?');
+    output += String(chunk);
+    if (!wasAsked && output.includes('[n]amed ones?')) terminal.stdin.write(`${answer}\n`);
+  });
+  await once(terminal, 'close');
+  return output;
 }
 
-test('a command leaves the tree and the stdout of a local run', async () => {
-  const steps = fc.array(operation, { minLength: 1, maxLength: 5 });
-  const property = fc.property(
-    tree,
-    steps,
-    fc.boolean(),
-    fc.boolean(),
-    async (before, all, isScript, isBatch) => {
-      const text = `{ ${all.join('; ')}; } 2>/dev/null; true`;
-      const given = isScript ? { ...before, 'job.sh': text } : before;
-      const line = isScript ? 'sh job.sh' : text;
-      const local = project(given);
-      const remote = project(given);
-      const expected = spawnSync('sh', ['-c', `umask 022; ${line}`], {
-        cwd: local,
-        encoding: 'utf8',
-        env: { LC_ALL: 'C' },
-      });
-      const args = isBatch ? ['map', `: {}; ${line}`, ':::', '1'] : ['run', 'sh', '-c', line];
-      const { stdout, stderr } = await succeed(remote, ...args);
-      assert.deepEqual([stateOf(remote), stdout], [stateOf(local), expected.stdout], stderr);
-    },
+test('the answer about a large project applies to later commands in its directory', async () => {
+  for (const [answer, expected] of [
+    ['n', 's.sh'],
+    ['all', 'big file s.sh'],
+    ['', undefined],
+  ] as const) {
+    const directory = project({ 's.sh': `printf 'got '; ${list}`, 'big/file': '' });
+    fs.truncateSync(join(directory, 'big/file'), taskLimits.projectBytesMax + 1);
+    const output = await answering(answer, directory, 'run', 'sh', 's.sh');
+    assert.match(output, /at least big\/ \(256.*always send \[a\]ll files/s);
+    assert.equal(/got (.*)/.exec(output)?.[1], expected, output);
+    const later = await muster(directory, 'run', 'sh', 's.sh');
+    assert.deepEqual([later.code, later.stdout], expected ? [0, `got ${expected}\n`] : [2, '']);
+    assert.equal(/only the named files, as you chose/.test(later.stderr), answer === 'n');
+  }
+});
+
+test('a project reaches a lent machine only with consent', async (t) => {
+  const lent = { home: join(project(), 'node'), cwd: project() };
+  const code = (await succeed(lent.cwd, 'nodes', 'invite', '--quiet')).stdout.trim();
+  const bind = `127.33.${(process.pid >> 8) % 256}.${process.pid % 256}`;
+  t.after(() => runCli(['system', 'down', '--kill-tasks'], lent));
+  const joined = await runCli(
+    ['join', code, '--lent', '--detach', '--name', 'guest', '--bind', bind],
+    lent,
   );
-  await fc.assert(property, { numRuns: 25 });
+  assert.equal(joined.code, 0, joined.stderr);
+  const directory = project({ 's.sh': `printf 'got '; ${list}`, notes: '' });
+  const refused = await until('the machine counts as lent', async () => {
+    const result = await muster(directory, 'run', 'sh', 's.sh');
+    return result.code === 2 && result;
+  });
+  assert.match(refused.stderr, /could be sent to a lent machine: guest.*--no-sync/s);
+  for (const [flags, expected] of [
+    [['--on=-guest'], 'notes s.sh'],
+    [['--on=-guest', '--no-sync'], 's.sh'],
+  ] as const)
+    assert.equal(
+      (await succeed(directory, 'run', ...flags, 'sh', 's.sh')).stdout,
+      `got ${expected}\n`,
+    );
+  // Without other files, there is nothing to decide.
+  await succeed(project({ 's.sh': '' }), 'run', '--detach', 'sh', 's.sh');
+  const output = await answering('n', directory, 'run', 'sh', 's.sh');
+  assert.match(output, /lent machine: guest.*got s\.sh\r/s);
+  assert.equal((await succeed(directory, 'run', 'sh', 's.sh')).stdout, 'got s.sh\n');
 });
