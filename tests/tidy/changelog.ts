@@ -11,7 +11,7 @@ export function changelog(files: readonly SourceFile[]): readonly Finding[] {
   if (text === undefined) return [{ path, line: 1, message: 'the changelog is missing' }];
   const lines = text.split('\n');
   const headings = lines.flatMap((line, index) =>
-    /^##+ /.test(line) ? [{ line: index + 1, heading: line }] : [],
+    /^###? /.test(line) ? [{ line: index + 1, heading: line }] : [],
   );
   const findings = headings.flatMap(({ line, heading }) => {
     const message = checkHeading(heading);
