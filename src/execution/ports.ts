@@ -477,8 +477,8 @@ export interface Launch {
   /** One of the levels in `DriverCapabilities.isolationLevels`. */
   readonly isolationLevel: IsolationLevel;
   /**
-   * Restricts a command at the level `limits` with Landlock. An `offline` command cannot create network
-   * sockets. Requires `DriverCapabilities.canConfine`.
+   * Restricts a command at the level `limits` with Landlock. An `offline` command can connect only to
+   * its own processes. Requires `DriverCapabilities.canConfine`.
    */
   readonly confinement?: 'online' | 'offline';
   /**

@@ -210,8 +210,9 @@ export const subprocesses = {
     title: 'Confinement helper',
     entry: 'src/execution/runtimes/host/confined-main.ts',
     user: 'caller',
-    purpose: 'Restricts a command with Landlock and seccomp, on a node without a sandbox',
-    lifetime: 'Until it executes the command',
+    purpose:
+      'Restricts a command with Landlock and seccomp, and supervises its sockets, on a node without a sandbox',
+    lifetime: 'One command',
   },
   __gpu: {
     title: 'GPU self-test',

@@ -233,7 +233,7 @@ class RunningGateway {
       clock,
       nodeId,
       credentials,
-      loopback: new MachineLoopback(this.#networks),
+      loopback: new MachineLoopback(this.#networks, { isForStrangers: true }),
       networks: this.#networks,
       isPortTaken,
       relay: () => this.#relay,

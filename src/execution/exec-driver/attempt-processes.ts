@@ -13,6 +13,7 @@ import {
   readProcessTable,
 } from '../../lib/system/process-table.ts';
 import type { AttemptKey } from '../ports.ts';
+import { isHelperCommand } from '../runtimes/host/confinement.ts';
 import { idsPerContainer } from '../runtimes/runc/model/id-ranges.ts';
 import { type Attempt, pidOfRunner } from './attempt.ts';
 import type { ExecHost } from './host/host-types.ts';
@@ -158,7 +159,7 @@ export async function sandboxProcesses(host: ExecHost, attempt: Attempt) {
   return table.filter(({ pid }) => inside.has(pid));
 }
 
-/** Returns the processes of an attempt without a sandbox, excluding the runner and the lease guard. */
+/** Returns the processes of an attempt without a sandbox, except the runner, the lease guard and the supervisor. */
 export async function hostProcesses(host: ExecHost, attempt: Attempt) {
   const runnerPid = pidOfRunner(attempt, host.bootId);
   if (runnerPid === undefined) return [];
@@ -174,7 +175,9 @@ export async function hostProcesses(host: ExecHost, attempt: Attempt) {
   const children = table.filter(({ parentPid }) => parentPid === runnerPid);
   const runnerCommand = await commandLine(runnerPid);
   for (const { pid } of children) {
-    if ((await commandLine(pid)) !== runnerCommand) continue;
+    const command = await commandLine(pid);
+    if (attempt.facts.record.isConfined && isHelperCommand(command)) all.delete(pid);
+    if (command !== runnerCommand) continue;
     for (const guard of [pid, ...descendants(table, pid)]) all.delete(guard);
   }
   return table.filter(({ pid }) => pid !== runnerPid && all.has(pid));

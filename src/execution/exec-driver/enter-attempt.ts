@@ -17,7 +17,11 @@ import {
 import { helperEnvironment } from '../../lib/system/programs.ts';
 import type { CommandDescriptor, Entry, EntryMode, TerminalCommand } from '../pty/ports.ts';
 import { helperRootOptions } from '../runtimes/bubblewrap/system-view.ts';
-import { confinementCommand, confinementFiles } from '../runtimes/host/confinement.ts';
+import {
+  confinementCommand,
+  confinementFiles,
+  isHelperCommand,
+} from '../runtimes/host/confinement.ts';
 import { type Attempt, directoryName, pidOfRunner } from './attempt.ts';
 import { KnownProcesses } from './attempt-processes.ts';
 import { enterFilterFile, namespacesFilterFile } from './host/host.ts';
@@ -167,9 +171,15 @@ async function commandProcess(
   // calls exec.
   const outermost = await firstThatExecuted(childrenOf(runnerPid), runnerPid);
   if (attempt.facts.record.isConfined && outermost !== undefined) {
-    const commandLine = await readFile(`/proc/${outermost.pid}/cmdline`, 'utf8').catch(() => '');
-    if (commandLine === '' || commandLine.endsWith(`/${confinementFiles.script}\0`))
-      return undefined;
+    const commandLineOf = ({ pid }: ProcessStat) =>
+      readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+    // The supervisor's other children are orphans that it has adopted.
+    const [command] = isHelperCommand(await commandLineOf(outermost))
+      ? childrenOf(outermost.pid).toSorted((a, b) => a.startTicks - b.startTicks)
+      : [outermost];
+    const commandLine = command ? await commandLineOf(command) : '';
+    const isStarting = commandLine === '' || commandLine.endsWith(`/${confinementFiles.script}\0`);
+    return isStarting ? undefined : command;
   }
   if (!isSandboxed(attempt.facts.record.isolationLevel) || outermost === undefined)
     return outermost;

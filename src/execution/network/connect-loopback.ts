@@ -1,6 +1,8 @@
 /** TCP connections to local ports. */
 
 import { connect, Socket } from 'node:net';
+import { networkInterfaces } from 'node:os';
+import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import type {
   Flow,
   FlowHandlers,
@@ -10,7 +12,7 @@ import type {
 } from '../../lib/ports/network.ts';
 import { flowOf } from './datagram-sockets.ts';
 import { listeningSockets, tcpTables } from './listening-sockets.ts';
-import { ipv4, socketTo } from './namespace-sockets.ts';
+import { bindSource, ipv4, socketTo } from './namespace-sockets.ts';
 import { type NetworkAccess, notListeningError } from './network-namespaces.ts';
 
 const hostname = '127.0.0.1';
@@ -18,14 +20,30 @@ const hostname = '127.0.0.1';
 /** Connects to loopback ports in the host's network namespace or in an attempt's. */
 export class MachineLoopback implements Loopback {
   readonly #networks: NetworkAccess;
+  readonly #isForStrangers: boolean;
 
-  constructor(networks: NetworkAccess) {
+  /**
+   * @param options With `isForStrangers`, a program on the host network sees an address of the machine instead
+   *   of 127.0.0.1, which many programs exempt from authentication.
+   */
+  constructor(networks: NetworkAccess, options: { readonly isForStrangers?: boolean } = {}) {
     this.#networks = networks;
+    this.#isForStrangers = options.isForStrangers === true && process.platform === 'linux';
+  }
+
+  /** Returns a connected socket, or undefined if an ordinary connection to the host's loopback will do. */
+  async #connect(port: number, protocol: Protocol, client?: string): Promise<number | undefined> {
+    const mapped = await this.#networks.connect(port, protocol, client);
+    const source = mapped === undefined && this.#isForStrangers ? machineAddress() : undefined;
+    if (source === undefined) return mapped;
+    const fd = socketTo(ipv4(port, hostname), protocol, (own) => bindSource(own, ipv4(0, source)));
+    if (fd === undefined) throw notListeningError(port);
+    return fd;
   }
 
   async stream(port: number, handlers: StreamHandlers): Promise<PlainStream> {
     const data = new LoopbackStream(handlers);
-    const fd = await this.#networks.connect(port);
+    const fd = await this.#connect(port, 'tcp');
     await (fd === undefined
       ? Bun.connect({ hostname, port, socket: events, data })
       : Bun.connect({ fd, socket: events, data }));
@@ -33,7 +51,7 @@ export class MachineLoopback implements Loopback {
   }
 
   async socket(port: number, client?: string): Promise<Socket> {
-    const fd = await this.#networks.connect(port, 'tcp', client);
+    const fd = await this.#connect(port, 'tcp', client);
     return fd === undefined
       ? connect({ host: hostname, port, allowHalfOpen: true, noDelay: true })
       : new Socket({ fd, allowHalfOpen: true }).setNoDelay(true);
@@ -49,11 +67,16 @@ export class MachineLoopback implements Loopback {
   }
 
   async datagrams(port: number, handlers: FlowHandlers, client?: string): Promise<Flow> {
-    const fd =
-      (await this.#networks.connect(port, 'udp', client)) ?? socketTo(ipv4(port, hostname), 'udp');
+    const fd = (await this.#connect(port, 'udp', client)) ?? socketTo(ipv4(port, hostname), 'udp');
     if (fd === undefined) throw notListeningError(port);
     return await flowOf(fd, handlers);
   }
+}
+
+/** The first IPv4 address outside loopback. Without root, a socket can use only the machine's own addresses. */
+function machineAddress(): string | undefined {
+  const all = Object.values(networkInterfaces()).flatMap((found = []) => found);
+  return all.find(({ family, internal }) => family === 'IPv4' && !internal)?.address;
 }
 
 /** Handlers shared by all connections. `socket.data` identifies the stream. */

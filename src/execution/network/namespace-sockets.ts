@@ -117,7 +117,8 @@ export function socketTo(
   return undefined;
 }
 
-function bindSource(fd: number, source: Uint8Array): boolean {
+/** Returns false if the socket cannot get this source address. */
+export function bindSource(fd: number, source: Uint8Array): boolean {
   libc ??= openLibc();
   // Unlike IPv4, IPv6 does not accept a local route in place of an interface address.
   if (source[0] !== linux.AF_INET)

@@ -119,6 +119,7 @@ export interface Invocation
   readonly record: Pick<
     LaunchRecord,
     | 'wrapper'
+    | 'shortLink'
     | 'stopSignal'
     | 'imageCheck'
     | 'container'

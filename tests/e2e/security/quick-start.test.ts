@@ -1,6 +1,6 @@
 /**
  * Follows the README's quick start as an ordinary user on a machine without bubblewrap, where Landlock
- * confines tasks. The packages come from a small conda channel on the test LAN.
+ * confines tasks in the version of Ubuntu 24.04. The packages come from a small conda channel on the test LAN.
  */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
@@ -19,10 +19,26 @@ const micromamba = systemPath()
   .map((directory) => join(directory, 'micromamba'))
   .find(existsSync);
 const skip =
-  (!micromamba || missingPackages(['python3']).length > 0) && 'needs micromamba and Python';
+  (!micromamba || missingPackages(['python3', 'gcc']).length > 0) &&
+  'needs micromamba, Python and gcc';
+
+const pool = `
+import multiprocessing as mp, os, socket, uuid
+if __name__ == '__main__':
+    socket.socket(socket.AF_UNIX).bind(f'{os.environ["TMPDIR"]}/{uuid.uuid4()}')
+    with mp.get_context('forkserver').Pool(2) as pool: print(pool.map(abs, [-1, -2]), os.environ['TMPDIR'])`;
+
+/** Responds with the client's address. */
+const peerServer = `
+import http.server, os
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self): self.send_response(200); self.end_headers(); self.wfile.write(self.client_address[0].encode())
+http.server.HTTPServer(('127.0.0.1', int(os.environ['PORT'])), Handler).serve_forever()`;
 
 describe('the quick start without root and without bubblewrap', { skip }, () => {
   let laptop: Machine;
+  let mirror: Machine;
+  let url = '';
   let clone = '';
   let home = '';
   let node: Running;
@@ -47,7 +63,10 @@ describe('the quick start without root and without bubblewrap', { skip }, () => 
     return stderr;
   }
   async function startNode(env: Readonly<Record<string, string>> = {}): Promise<void> {
-    node = start('exec npm start', clone, { MUSTER_WORKER_ISOLATION_MAX: 'sandbox', ...env });
+    node = start(`exec ${home}/landlock-version 4 npm start`, clone, {
+      MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
+      ...env,
+    });
     await until('the node is up', () => /Stop +Ctrl-C/.test(node.stdout));
   }
   async function stopNode(): Promise<void> {
@@ -60,8 +79,8 @@ describe('the quick start without root and without bubblewrap', { skip }, () => 
     clone = join(bed.directory, 'clone');
     home = join(bed.directory, 'user');
     await cloneMuster(clone);
-    const mirror = await bed.machine('mirror');
-    const url = `http://${bed.lan.addressOf(mirror)}:8000`;
+    mirror = await bed.machine('mirror');
+    url = `http://${bed.lan.addressOf(mirror)}:8000`;
     const script = join(import.meta.dirname, '../tasks/conda-mirror.py');
     mirror.start('python3', [script, mirror.directory, `${micromamba}`], { isLongRunning: true });
     await until('the mirror responds', () => mirror.expect('curl', '-sI', '--noproxy', '*', url));
@@ -70,17 +89,22 @@ describe('the quick start without root and without bubblewrap', { skip }, () => 
       '.condarc': `channel_alias: ${url}`,
       'muster/muster.toml': `worker.micromamba_mirror = "${url}/releases"`,
       'page.png': '',
+      'pool.py': pool,
+      'peer.py': peerServer,
     });
     laptop = await bed.machine('laptop');
     const prepare = `cp "$1"/examples/sweep/train.py "$1"/examples/hello-web/server.py "$2"
+      gcc -o "$2/landlock-version" "$3"
       chmod 700 "$2/muster"; chown -R 65534:65534 "$2"
       for path in /usr/bin/bwrap /usr/local/bin/bwrap; do [ ! -e $path ] || mount --bind /dev/null $path; done`;
-    await laptop.expect('sh', '-ec', prepare, 'sh', clone, home);
+    const source = join(import.meta.dirname, '../../support/landlock-version.c');
+    await laptop.expect('sh', '-ec', prepare, 'sh', clone, home, source);
     await startNode();
   });
 
   test('the first task runs, and the node offers no sandbox', async () => {
     assert.match(node.stdout, /Setup +sudo .*setup +\(adds the sandbox/);
+    assert.doesNotMatch(node.stdout, /multiprocessing/);
     assert.equal(await expect('muster run -- uname -s'), 'Linux');
   });
 
@@ -98,6 +122,27 @@ describe('the quick start without root and without bubblewrap', { skip }, () => 
     const request = `curl -sS --unix-socket ${home}/muster/muster.sock http://node/health`;
     await expect(request);
     await failureOf(`muster run -- ${request}`);
+  });
+
+  test('the processes of a task connect to each other in a short $TMPDIR', async () => {
+    const output = await expect('muster run --input pool.py -- python3 pool.py');
+    const [, link = ''] = /^\[1, 2\] (\S+)\/tmp$/.exec(output) ?? assert.fail(output);
+    await laptop.expect('test', '!', '-L', link);
+  });
+
+  test('a task has no network unless it asks', async () => {
+    const request = `python3 -c 'import socket; socket.create_connection(("${new URL(url).hostname}", 8000))'`;
+    assert.match(await failureOf(`muster run -- ${request}`), /add --network/);
+    await expect(`muster run --network -- ${request}`);
+  });
+
+  test('a service does not see a stranger as a local client', async () => {
+    const output = await expect(
+      'muster deploy peer --port http --input peer.py -- python3 peer.py 2>&1',
+    );
+    const [address = '', host] = /http:\/\/([\d.]+):\d+/.exec(output) ?? assert.fail(output);
+    assert.equal((await mirror.expect('curl', '-fs', '--noproxy', '*', address)).trim(), host);
+    await expect('muster rm peer --yes');
   });
 
   test('a request for less isolation does not lift the confinement', async () => {

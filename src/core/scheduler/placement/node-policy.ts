@@ -92,6 +92,9 @@ export function networkDemandOf(spec: TaskSpec): NetworkDemand | null {
   };
 }
 
+/** Whether a task needs a network besides its own loopback. Without a sandbox, it then gets the host's. */
+export const usesNetwork = (spec: TaskSpec): boolean => networkDemandOf(spec) !== null;
+
 /** What a node offers. A `Candidate` is one. */
 interface LevelOffer {
   readonly isolationLevels: Iterable<IsolationLevel>;

@@ -11,6 +11,7 @@ import { isWholeTail } from '../../../domain/tasks/results.ts';
 import type { SmallFile } from '../../../execution/model/small-files.ts';
 import type { DriverExit } from '../../../execution/ports.ts';
 import { toMusterError } from '../../../lib/errors.ts';
+import { usesNetwork } from '../../scheduler/placement/node-policy.ts';
 import type {
   AttemptDirectories,
   ExitSummary,
@@ -183,7 +184,8 @@ async function diagnoseFailure(
   const { spec } = assignment;
   const { exitCode, reason, isolationLevel } = exit;
   if (exitCode === 0) return undefined;
-  const denial = exit.isConfined ? confinementHint(errorText) : undefined;
+  const isOffline = !usesNetwork(spec);
+  const denial = exit.isConfined ? confinementHint(errorText, exitCode, isOffline) : undefined;
   const { inputs = [], image, ports } = spec;
   const program = missing ?? foreign;
   const command = program === undefined ? spec.command : [program];

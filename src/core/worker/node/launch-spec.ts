@@ -20,6 +20,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { definedFields, lookUp } from '../../../lib/pick.ts';
 import type { RecentResults } from '../../../lib/recent-results.ts';
 import { traceHeaders } from '../../../lib/request-context.ts';
+import { usesNetwork } from '../../scheduler/placement/node-policy.ts';
 import { withProgramCheck } from '../model/program-check.ts';
 import type { Prepared } from './attempt-hook.ts';
 import { type LaunchMounts, mountsOf } from './launch-mounts.ts';
@@ -69,8 +70,6 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     request.network !== 'none' && isSandboxed(isolationLevel) && (await deps.clusterAccess());
   const network = isSandboxed(isolationLevel) ? request.network : 'host';
   const proxy = network === 'none' ? {} : await deps.proxyEnv?.(assignment, network === 'host');
-  // A confined task has no loopback of its own, so it loses the network only on request.
-  const isOffline = spec.network === false && spec.ports === undefined && !spec.host_network;
   const launch = processSpecOf(deps, request, image);
   return {
     ...launch,
@@ -79,7 +78,7 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
       ...proxy,
       ...(path.length > 0 && { PATH: [...path, launch.env['PATH']].join(':') }),
     },
-    ...(request.isConfined && { confinement: isOffline ? 'offline' : 'online' }),
+    ...(request.isConfined && { confinement: usesNetwork(spec) ? 'online' : 'offline' }),
     ...(account !== '' && { account }),
     ...(shareRights && { shareRights }),
     ...(series !== undefined && { series }),

@@ -169,8 +169,8 @@ export function policyOf(
 }
 
 /**
- * Returns a notice for the owner of a node that runs no tasks for lack of confinement, or runs them
- * unconfined. Otherwise returns null. An owner who has set `worker.isolation_min` needs none.
+ * Returns a notice for the owner of a node that runs no tasks for lack of confinement, runs them
+ * unconfined, or confines them too tightly for common programs. Otherwise returns null. An owner who has set `worker.isolation_min` needs none.
  */
 export function exposureOf(
   { isolationLevels: levels, ownUid, canConfine, limitations }: DriverCapabilities,
@@ -183,7 +183,8 @@ export function exposureOf(
   const reason = why === undefined ? '' : ` (${why})`;
   if (isLent)
     return `this lent node runs no work because it has no sandbox${reason}; run sudo muster setup, or set ${unisolatedSetting}`;
-  if (canConfine) return null;
+  const gap = limitations.find(({ topic }) => topic === 'landlock')?.reason;
+  if (canConfine) return gap === undefined ? null : `${gap}; to fix this, run: sudo muster setup`;
   if (!allowsUnconfined(config))
     return `this node runs no tasks because it has neither a sandbox${reason} nor Landlock: ${unconfinedRemedies}`;
   const exposed = ownUid ? 'reach the files and network' : 'read the keys';

@@ -33,6 +33,8 @@ export interface LaunchRecord {
   readonly isConfined?: boolean;
   /** Set if the attempt's uid has the rules of rank-firewall.ts. */
   readonly hasRankFirewall?: boolean;
+  /** See `createShortLink`. */
+  readonly shortLink?: string;
   /** See `unfinishedTreeOf`. */
   readonly unfinishedTree?: string;
   /** See `Launch.terminal`. */

@@ -1,7 +1,24 @@
 /** Builds the seccomp filters of attempts as classic BPF programs. */
 
+import {
+  allow,
+  architectureOffset,
+  encode,
+  failWith,
+  firstArgumentOffset,
+  type Instruction,
+  killProcess,
+  loadWord,
+  returnValue,
+  skipIfEqual,
+  skipUnlessAnyBit,
+  skipUnlessAtLeast,
+  skipUnlessEqual,
+  systemCallOffset,
+} from './bpf.ts';
+
 /** The supported architectures, named as in `process.arch`. */
-type SeccompArchitecture = 'x64' | 'arm64';
+export type SeccompArchitecture = 'x64' | 'arm64';
 
 export function isSeccompArchitecture(name: string): name is SeccompArchitecture {
   return name === 'x64' || name === 'arm64';
@@ -13,36 +30,9 @@ export const containerArchitectures =
     ? ['SCMP_ARCH_AARCH64', 'SCMP_ARCH_ARM']
     : ['SCMP_ARCH_X86_64', 'SCMP_ARCH_X86'];
 
-/** A classic BPF instruction: opcode, jump offsets if true and if false, and operand. */
-type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, operand: number];
-
-// Opcodes from linux/bpf_common.h.
-const loadWord = (offset: number): Instruction => [0x20, 0, 0, offset];
-const maskWord = (mask: number): Instruction => [0x54, 0, 0, mask];
-const returnValue = (value: number): Instruction => [0x06, 0, 0, value];
-/** Skips `skip` instructions if the loaded word equals the operand. */
-const skipIfEqual = (operand: number, skip: number): Instruction => [0x15, skip, 0, operand];
-const skipUnlessEqual = (operand: number, skip: number): Instruction => [0x15, 0, skip, operand];
-const skipUnlessAtLeast = (operand: number, skip: number): Instruction => [0x35, 0, skip, operand];
-const skipUnlessAnyBit = (operand: number, skip: number): Instruction => [0x45, 0, skip, operand];
-
-// From linux/seccomp.h: offsets in struct seccomp_data, and filter return values.
-const systemCallOffset = 0;
-const architectureOffset = 4;
-const firstArgumentOffset = 16;
-const allow = 0x7fff_0000;
-const killProcess = 0x8000_0000;
-const failWith = (errno: number) => 0x0005_0000 | errno;
 const EPERM = 1;
-const EACCES = 13;
 const ENOSYS = 38;
 const EOPNOTSUPP = 95;
-
-// linux/socket.h and linux/net.h
-const AF_UNIX = 1;
-const SOCK_STREAM = 1;
-const SOCK_SEQPACKET = 5;
-const SOCK_TYPE_MASK = 0xf;
 
 // linux/audit.h
 const auditArchitecture = { x64: 0xc000_003e, arm64: 0xc000_00b7 } as const;
@@ -145,54 +135,6 @@ function cloneRules(architecture: SeccompArchitecture): Rule[] {
   return [failing(clone3Number, ENOSYS), { number: cloneNumber[architecture], checks }];
 }
 
-/**
- * Builds the filter that supplements Landlock. Its rules fail with EACCES, as Landlock's do.
- *
- * @param options With `deniesUnixSockets`, only connected pairs of streams remain, because a datagram socket
- *   can send to any path. `deniesTruncate` applies to truncate(2), which takes a path. With `deniesNetwork`,
- *   socket(2) can create only Unix sockets.
- */
-export function landlockFilter(
-  architecture: SeccompArchitecture,
-  options: {
-    readonly deniesUnixSockets: boolean;
-    readonly deniesTruncate: boolean;
-    readonly deniesNetwork: boolean;
-  },
-): Uint8Array {
-  const { socket, socketpair, truncate } = {
-    x64: { socket: 41, socketpair: 53, truncate: 76 },
-    arm64: { socket: 198, socketpair: 199, truncate: 45 },
-  }[architecture];
-  const verdict = (isDenied: boolean) => returnValue(isDenied ? failWith(EACCES) : allow);
-  const rule = (number: number, ...checks: Instruction[]) => [
-    skipUnlessEqual(number, checks.length),
-    ...checks,
-  ];
-  // `seccompFilter` kills the calls of other architectures.
-  return encode([
-    loadWord(systemCallOffset),
-    ...rule(truncate, verdict(options.deniesTruncate)),
-    ...rule(
-      socket,
-      loadWord(firstArgumentOffset),
-      skipUnlessEqual(AF_UNIX, 1),
-      verdict(options.deniesUnixSockets),
-      verdict(options.deniesNetwork),
-    ),
-    ...rule(
-      socketpair,
-      loadWord(firstArgumentOffset + 8),
-      maskWord(SOCK_TYPE_MASK),
-      skipIfEqual(SOCK_STREAM, 2),
-      skipIfEqual(SOCK_SEQPACKET, 1),
-      verdict(options.deniesUnixSockets),
-      verdict(false),
-    ),
-    verdict(false),
-  ]);
-}
-
 /** The kernel grants these only in a user namespace that the sandbox has created. */
 const namespaceSyscalls = [
   ...['unshare', 'setns', 'mount', 'umount2', 'pivot_root', 'chroot', 'sethostname'],
@@ -253,19 +195,6 @@ function setuidRules(architecture: SeccompArchitecture, allowSetgid = false): Ru
 function canTracersEvade(kernel: string): boolean {
   const [major = 0, minor = 0] = kernel.split('.').map((part) => Number.parseInt(part, 10));
   return major < 4 || (major === 4 && minor < 8);
-}
-
-function encode(program: readonly Instruction[]): Uint8Array {
-  const bytes = new Uint8Array(program.length * 8);
-  const view = new DataView(bytes.buffer);
-  for (const [index, [code, ifTrue, ifFalse, operand]] of program.entries()) {
-    if (Math.max(ifTrue, ifFalse) > 0xff) throw new RangeError('a seccomp jump is too long');
-    view.setUint16(index * 8, code, true);
-    view.setUint8(index * 8 + 2, ifTrue);
-    view.setUint8(index * 8 + 3, ifFalse);
-    view.setUint32(index * 8 + 4, operand, true);
-  }
-  return bytes;
 }
 
 interface SyscallNumbers {

@@ -1,6 +1,6 @@
 /**
  * Confines a host process with Landlock, on a node without a sandbox. The process can read the system's
- * directories and write only its own. It still sees the host's processes, network and file metadata.
+ * directories and write only its own. It still sees the host's processes and file metadata.
  */
 
 import { dirname, join } from 'node:path';
@@ -17,8 +17,10 @@ export const confinementFiles = { rules: 'confinement.json', script: 'confined-s
 
 /** /etc/resolv.conf is often a link into one of the directories in /run. */
 const systemState = ['/etc', '/proc', '/sys', '/run/systemd/resolve', '/run/resolvconf'];
-/** /dev/pts is missing, because it has the user's other terminals. */
-const devices = ['null', 'zero', 'full', 'random', 'urandom', 'tty'].map((name) => `/dev/${name}`);
+/** /dev/pts is missing, because it has the user's other terminals. The supervisor opens a command's own. */
+const devices = ['null', 'zero', 'full', 'random', 'urandom', 'tty', 'ptmx'].map(
+  (name) => `/dev/${name}`,
+);
 /** Opening /dev/stdout opens the stream's file or named pipe again. */
 const streams = [0, 1, 2].map((fd) => `/proc/self/fd/${fd}`);
 
@@ -27,6 +29,10 @@ export function confinementCommand(directory: string): readonly string[] {
   const helper = [process.execPath, ...subprocessArguments('__confine', import.meta.url)];
   return [...helper, join(directory, confinementFiles.rules)];
 }
+
+/** Whether a command line from /proc is that of the helper, which stays as the command's supervisor. */
+export const isHelperCommand = (commandLine: string): boolean =>
+  commandLine.includes('\0__confine\0');
 
 export interface ConfinedPlace {
   /** The attempt directory as the runner sees it. */

@@ -30,6 +30,7 @@ import {
   unfinishedTreeOf,
   withPackageDirectory,
 } from './package-directory.ts';
+import { createShortLink, removeShortLink } from './temporary-link.ts';
 import { hostProcessTraits } from './traits.ts';
 
 /**
@@ -59,7 +60,8 @@ export function hostProcessRuntime(context: RuntimeContext): Runtime {
     testConfinement: () => testConfinement(context),
     prepare: async (place, launch) =>
       launch.confinement ? await invokeConfined(host, place, launch) : invoke(host, place, launch),
-    async settle(_files, { unfinishedTree }) {
+    async settle(_files, { unfinishedTree, shortLink }) {
+      removeShortLink(shortLink);
       if (unfinishedTree) await removeUnfinishedTree(host.attemptsDirectory, unfinishedTree);
       return undefined;
     },
@@ -79,6 +81,7 @@ function invoke(
   const user = host.uids ? sandboxUser : currentUnixAccount().username;
   const wrappers = wrappersOf(host, launch);
   const [innermost] = wrappers.at(-1) ?? [];
+  const shortLink = createShortLink(visibleDirectory);
   return {
     command: launch.terminal ? terminalPlaceholder(launch.command) : launch.command,
     env: {
@@ -86,7 +89,7 @@ function invoke(
         user,
         home: work,
         work,
-        temporary: join(visibleDirectory, 'tmp'),
+        temporary: join(shortLink ?? visibleDirectory, 'tmp'),
       }),
       ...(launch.hasProgram && {
         MUSTER_EXECUTABLE: shellWords([process.execPath, ...programArguments(import.meta.url)]),
@@ -94,7 +97,8 @@ function invoke(
     },
     wrapper: wrappers.flat(),
     secretsFile: secretsDirectory && join(secretsDirectory, secretFiles.variables),
-    record: innermost === undefined ? {} : { wrapper: basename(innermost) },
+    record: { ...(innermost && { wrapper: basename(innermost) }), ...(shortLink && { shortLink }) },
+    abandon: () => removeShortLink(shortLink),
   };
 }
 
@@ -110,8 +114,14 @@ async function invokeConfined(host: ExecHost, place: Place, given: Launch): Prom
   const unfinishedTree = packageDirectory && unfinishedTreeOf(launch);
   return {
     ...invocation,
-    env: { ...env, PATH: usablePath(env['PATH'] ?? '', rules) },
+    env: {
+      // Java ignores TMPDIR, and /tmp is not writable.
+      JAVA_TOOL_OPTIONS: `-Djava.io.tmpdir=${env['TMPDIR']}`,
+      ...env,
+      PATH: usablePath(env['PATH'] ?? '', rules),
+    },
     confinement: [
+      ...leaseWrapper(host, launch),
       ...confinementCommand(directory),
       host.programs.sh ?? '/bin/sh',
       join(directory, confinementFiles.script),
@@ -123,10 +133,18 @@ async function invokeConfined(host: ExecHost, place: Place, given: Launch): Prom
 
 /** The probe must be able to write its own directory, and unable to read a file that its user may read. */
 async function testConfinement(context: RuntimeContext): Promise<Support> {
-  const script = `: >own && ! (: <../${confinementFiles.rules}) 2>/dev/null && echo confined`;
+  const script = `: >own && ! (: <../${confinementFiles.rules}) 2>/dev/null && echo confined
+    read -r parent </proc/$PPID/cmdline; case $parent in *__confine*) echo supervised; esac`;
   const options = { confinement: 'online' } as const;
   const { exit, stdout, stderr } = await runProbe(context, 'limits', ['sh', '-c', script], options);
-  if (stdout === 'confined\n') return { ...noSupport, features: { canConfine: true } };
+  if (stdout.startsWith('confined\n')) {
+    const reason =
+      'this machine denies seccomp notifications or pidfd_getfd, so programs whose processes connect to each other can fail, such as Python’s multiprocessing and PyTorch’s data loaders';
+    const limitations = stdout.includes('supervised')
+      ? []
+      : [{ topic: 'landlock', reason } as const];
+    return { ...noSupport, features: { canConfine: true }, limitations };
+  }
   const reason = exit.reason?.replace(/.*landlock: /, '') ?? explain(exit, stderr);
   return { ...noSupport, limitations: [{ topic: 'landlock', reason }] };
 }
@@ -187,11 +205,15 @@ async function testLimits(context: RuntimeContext): Promise<Support> {
  * - `env`, for variables that the shell would not set as requested.
  */
 function wrappersOf({ uids, programs }: ExecHost, launch: Launch): string[][] {
-  const { setsid, setpriv, env = 'env' } = programs;
+  const { setsid, env = 'env' } = programs;
   const special = Object.entries(launch.env).filter(([name]) => shellVariable.test(name));
   const wrappers: string[][] = [];
   if (!uids && setsid) wrappers.push([setsid, '--']);
-  if (launch.leased && setpriv) wrappers.push([setpriv, '--pdeathsig', 'KILL', '--']);
+  wrappers.push(leaseWrapper({ programs }, launch));
   if (special.length > 0) wrappers.push([env, ...special.map((entry) => entry.join('='))]);
-  return wrappers;
+  return wrappers.filter((words) => words.length > 0);
+}
+
+function leaseWrapper({ programs: { setpriv } }: Pick<ExecHost, 'programs'>, { leased }: Launch) {
+  return leased && setpriv ? [setpriv, '--pdeathsig', 'KILL', '--'] : [];
 }
