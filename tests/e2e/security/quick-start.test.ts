@@ -19,7 +19,7 @@ const micromamba = systemPath()
   .map((directory) => join(directory, 'micromamba'))
   .find(existsSync);
 const skip =
-  (!micromamba || missingPackages(['python3', 'gcc']).length > 0) &&
+  (!micromamba || missingPackages(['python3', 'g++']).length > 0) &&
   'needs micromamba, Python and gcc';
 
 const pool = `

@@ -57,6 +57,8 @@ export interface StartOptions {
   readonly join?: string;
   /** Runs the daemon as this user, who must own the data directory. Default: root. */
   readonly uid?: number;
+  /** A command that executes the daemon. */
+  readonly wrapper?: readonly string[];
 }
 
 type LoginSource = (clusterId: string) => Promise<LoginView | undefined>;
@@ -123,7 +125,7 @@ export class MusterNode {
   }
 
   /** Starts the daemon without waiting until it is ready. */
-  begin({ args = [], env = {}, join: target, uid }: StartOptions = {}): Start {
+  begin({ args = [], env = {}, join: target, uid, wrapper = [] }: StartOptions = {}): Start {
     mkdirSync(dirname(this.logPath), { recursive: true });
     const log = openSync(this.logPath, 'a');
     const joining = target === undefined ? [] : ['--join'];
@@ -133,6 +135,7 @@ export class MusterNode {
     const daemon = spawn(
       ...this.machine.command('setpriv', [
         ...ids,
+        ...wrapper,
         program,
         ...entry,
         '__daemon',
