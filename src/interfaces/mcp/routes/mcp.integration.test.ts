@@ -19,6 +19,7 @@ import type { Caller } from '../../../platform/http/api/caller.ts';
 import { contextForCaller } from '../../../platform/http/api/handlers.ts';
 import { TestClient } from '../../../platform/http/testing/client.ts';
 import { mcpLimits } from '../limits.ts';
+import type { Schema } from './published-schema.ts';
 import { readableRoutes } from './readable-routes.ts';
 import { lines } from './tool.ts';
 
@@ -129,6 +130,24 @@ for (const mode of ['auto', 'legacy'] as const) {
     assert.equal(JSON.parse(status.text).nodes.total, 2);
   });
 }
+
+test('the tools are listed in a subset of JSON Schema, and validated with the full schemas', async () => {
+  const client = await connectAs('admin');
+  const subset =
+    /^(type|description|enum|m(in|ax)imum|anyOf|items|required|properties|additionalProperties)$/;
+  function check(schema: Schema, path: string): void {
+    for (const keyword of Object.keys(schema)) assert.match(keyword, subset, path);
+    assert.ok(typeof schema.type === 'string' || schema.anyOf, `${path} has no type`);
+    const { properties = {}, anyOf = [], items, additionalProperties: others } = schema;
+    for (const [name, it] of Object.entries(properties)) check(it, `${path}.${name}`);
+    for (const it of [...anyOf, items, others]) if (typeof it === 'object') check(it, path);
+  }
+  for (const { name, inputSchema } of (await client.listTools()).tools)
+    check(Object(inputSchema), name);
+  const result = await call(client, 'run_command', { command: ['true'], env: { A: 'a\0' } });
+  assert.ok(result.isError);
+  assert.match(result.text, /validation error.*env/);
+});
 
 test('an assistant runs a command, reads its output, and lists, retries and cancels tasks', async () => {
   const client = await connectAs('admin');

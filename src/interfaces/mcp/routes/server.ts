@@ -17,12 +17,13 @@ import { apiTools } from './api-tools.ts';
 import { arrayTools, scheduleTools } from './batch-tools.ts';
 import { clusterTools } from './cluster-tools.ts';
 import { execTool } from './exec-tool.ts';
+import { publishedSchema } from './published-schema.ts';
 import { serviceTools } from './service-tools.ts';
 import { taskTools } from './task-tools.ts';
 import { errorLine, type Tool, type ToolContext } from './tool.ts';
 
 /** All tools, in the order in which they are listed to assistants. */
-const allTools = [
+export const allTools = [
   ...clusterTools,
   ...taskTools,
   ...arrayTools,
@@ -41,11 +42,13 @@ const readOnlyNote =
   ' This connection is read-only. The user can allow changes with `muster mcp --write`, or with /mcp?access=write.';
 
 /** The tools with precompiled schemas. Every request creates a new server, which reuses them. */
-const compiledTools = allTools.map((tool) => ({
-  ...tool,
+const compiledTools = allTools.map((tool) => {
   // A TypeBox schema is JSON Schema as plain data.
-  inputSchema: fromJsonSchema(tool.input as JsonSchemaType),
-}));
+  const { validate } = fromJsonSchema(tool.input as JsonSchemaType)['~standard'];
+  // The result is JSON Schema too.
+  const published = fromJsonSchema(publishedSchema(tool.input) as JsonSchemaType)['~standard'];
+  return { ...tool, inputSchema: { '~standard': { ...published, validate } } };
+});
 
 /** Creates a server for one request. It lists only what the caller's role and scopes allow. */
 function createServer(context: ToolContext, version: string): McpServer {
