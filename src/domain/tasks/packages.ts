@@ -81,6 +81,8 @@ export function packagesProblem({ packages, image, inputs = [] }: TaskSpec): str
   const { conda, pip } = splitPackageNames(names);
   const invalid =
     conda.find((name) => !condaSpec.test(name)) ?? pip.find((name) => !pipRequirement.test(name));
+  if (invalid?.includes('::'))
+    return `${JSON.stringify(invalid)} names a channel; list it under "channels" in an environment.yml`;
   if (invalid !== undefined)
     return `${JSON.stringify(invalid)} is not a package; write NAME, NAME=VERSION or pip:NAME, with commas between them`;
   const unknown = files.find((path) => packageFileKind(path) === undefined);

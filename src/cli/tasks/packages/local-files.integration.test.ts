@@ -135,6 +135,37 @@ test('a task that names an index replaces the general ones, but not the projectâ
   assert.deepEqual(env, { UV_INDEX: 'https://project.example' });
 });
 
+test('a layout that only the build backend knows is left to it', (t) => {
+  for (const files of [
+    { 'pyproject.toml': `${survey}[tool.setuptools]\npackage-dir = { survey = "lib" }` },
+    { 'pyproject.toml': `${survey}[tool.hatch.build]\nsources = ["lib"]` },
+    { 'pyproject.toml': survey, 'setup.cfg': '[options]\npackage_dir =\n  = lib' },
+  ]) {
+    const root = project(t, files);
+    const { texts } = plan(root, 'pyproject.toml', { sync_root: root });
+    assert.equal(texts['.muster-editable/requirements.txt'], `-e file://${onNode}\n`);
+  }
+});
+
+test('a uv workspace brings its root and the members that are sources', (t) => {
+  const member = (name: string, needed?: string) =>
+    `[project]\nname = "${name}"\nversion = "1"\n${needed ? `[tool.uv.sources]\n${needed} = { workspace = true }\n` : ''}`;
+  const root = project(t, {
+    'pyproject.toml': `${member('app', 'core')}[tool.uv.workspace]\nmembers = ["libs/*"]\nexclude = ["libs/old"]`,
+    'libs/core/pyproject.toml': member('core', 'base_tools'),
+    'libs/base/pyproject.toml': member('Base-Tools'),
+    'libs/old/pyproject.toml': member('core'),
+    'libs/unused/pyproject.toml': member('unused'),
+    'requirements.txt': '-e ./libs/core\n-e .',
+  });
+  for (const file of ['pyproject.toml', 'requirements.txt', 'libs/core/pyproject.toml']) {
+    const { texts, projects } = plan(root, file, { sync_root: root });
+    assert.deepEqual(projects.map(({ path }) => path).toSorted(), ['libs/base', 'libs/core'], file);
+    assert.ok('pyproject.toml' in texts, file);
+    assert.ok(!Object.keys(texts).some((path) => /core-1.*whl/.test(path)), file);
+  }
+});
+
 test('a file that cannot be installed elsewhere is rejected with its remedy', (t) => {
   const chain = Array.from({ length: 300 }, (_, at) => [`${at}.txt`, `-r ${at + 1}.txt`] as const);
   for (const [files, expected] of [
@@ -143,6 +174,7 @@ test('a file that cannot be installed elsewhere is rejected with its remedy', (t
       { suggestion: /pip list --format=freeze/ },
     ],
     [{ 'r.txt': '@EXPLICIT\nhttps://example.org/a.conda' }, { suggestion: /--from-history/ }],
+    [{ 'r.txt': 'bzip2=1.0.8=h5eee18b_6\r\nsix=1.17.0=pypi_0' }, { suggestion: /--from-history/ }],
     [{ 'r.txt': '-r absent.txt' }, { details: '-r absent.txt' }],
     [{ 'r.txt': '#'.repeat(5 << 20) }, { message: /r\.txt is too large/ }],
     [{ 'uv.lock': 'version = 1\nname = ' }, { details: /line 2/ }],

@@ -126,7 +126,7 @@ const indexOptions = {
   'no-index': Type.Boolean(),
   'index-strategy': Text,
 };
-const UvSource = table({ path: Text, index: Text });
+const UvSource = table({ path: Text, index: Text, workspace: Type.Unknown() });
 const UvSettings = table({
   ...indexOptions,
   pip: table(indexOptions),
@@ -137,6 +137,7 @@ const UvSettings = table({
     }),
   ),
   sources: Type.Record(Text, Type.Union([UvSource, Type.Array(UvSource)])),
+  workspace: table({ members: Texts, exclude: Texts }),
   'build-backend': table({ 'module-root': Text }),
 });
 export type UvSettings = Static<typeof UvSettings>;
@@ -149,6 +150,12 @@ export function parseUvSettings(text: string, name: string): UvSettings {
   );
 }
 
+const hatchLayout = {
+  packages: Texts,
+  sources: Type.Unknown(),
+  'dev-mode-dirs': Type.Unknown(),
+  'force-include': Type.Unknown(),
+};
 const Pyproject = table({
   'build-system': table({ requires: Texts, 'build-backend': Text }),
   project: table({
@@ -165,7 +172,10 @@ const Pyproject = table({
   tool: table({
     uv: UvSettings,
     poetry: table({ packages: Type.Array(table({ from: Text })) }),
-    hatch: table({ build: table({ targets: table({ wheel: table({ packages: Texts }) }) }) }),
+    pdm: table({ build: table({ 'package-dir': Text }) }),
+    hatch: table({
+      build: table({ ...hatchLayout, targets: table({ wheel: table(hatchLayout) }) }),
+    }),
     setuptools: table({
       'package-dir': TextsByName,
       packages: Type.Union([Texts, table({ find: table({ where: Texts }) })]),

@@ -72,6 +72,13 @@ export function exportAdvice({ condaSpecs }: InstallPlan): string {
     : '; the file names the builds of one machine, so write a portable one: conda env export --from-history > environment.yml';
 }
 
+/** Returns advice if the solver has found a package in none of the channels. */
+export function channelAdvice(conflict: string): string {
+  return /missing channel|nothing provides requested/.test(conflict)
+    ? '; for a package of another channel, such as Bioconda, list that under "channels" in an environment.yml, and for one of PyPI, write pip:NAME'
+    : '';
+}
+
 export const defaultChannel = 'conda-forge';
 
 /** The work of both installers. */

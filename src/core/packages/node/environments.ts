@@ -23,6 +23,7 @@ import { isUnreachableError, unlessAborted } from '../../worker/node/waiting.ts'
 import { packageLimits } from '../limits.ts';
 import { type FailureCause, failureCauseOf, isTemporary } from '../model/failure-causes.ts';
 import {
+  channelAdvice,
   exportAdvice,
   type InstallPlan,
   installationOf,
@@ -378,7 +379,10 @@ function causeOf(error: unknown): FailureCause | undefined {
 function condaOf({ conda = [], conflict }: SolverResult, plan: InstallPlan, platform: string) {
   if (conflict === undefined) return conda;
   const summary = summariseFailure(`error ${conflict}`);
-  throw installFailure(`on ${platform}: ${summary}${exportAdvice(plan)}`, conflict);
+  throw installFailure(
+    `on ${platform}: ${summary}${exportAdvice(plan) || channelAdvice(conflict)}`,
+    conflict,
+  );
 }
 
 const nameOfPin = (pin: string) => pin.slice(0, pin.indexOf('='));

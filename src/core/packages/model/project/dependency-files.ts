@@ -21,6 +21,7 @@ import {
 } from '../requirements.ts';
 import type { CallerMachine, ReadPurpose } from './caller.ts';
 import { type EditableProject, editableWheel } from './editable-wheel.ts';
+import { workspaceOf } from './workspace.ts';
 
 /** Text whose paths depend on where the node gets the local files, which is known only at the end. */
 export type Template = (onNode: (local: string) => string) => string;
@@ -29,7 +30,9 @@ export type Template = (onNode: (local: string) => string) => string;
 export const generatedDirectory = '.muster-editable';
 /** The options whose value can be a path, unlike that of `--no-binary`. */
 const pathOption = /^(-[rcefi]|--(requirement|constraint|editable|find-links|(extra-)?index-url))$/;
-const condaExport = /^(@EXPLICIT|# This file may be used to create an environment using:)/m;
+/** The header of `conda list --export`, or one of its lines, such as `numpy=1.26.4=py311h7125741_0`. */
+const condaExport =
+  /^(@EXPLICIT|# This file may be used to create an environment using:|[\w.-]+=\w[\w.!+]*=\w[\w.]*\s*$)/m;
 
 export const fileUrl = (path: string) =>
   `file://${path.split('/').map(encodeURIComponent).join('/')}`;
@@ -164,7 +167,19 @@ export class DependencyFiles {
     }
     this.#addToml(path, text, locals);
     this.#requirePython(manifest.project?.['requires-python']);
+    this.#addWorkspace(directory);
     return manifest;
+  }
+
+  /** uv resolves a workspace itself, from its root and the members that are sources. */
+  #addWorkspace(directory: string): void {
+    const workspace = workspaceOf(this.#machine, directory);
+    if (workspace === undefined) return;
+    for (const source of workspace.sources) this.#addPackage(source);
+    for (const project of [workspace.root, ...workspace.sources]) {
+      const path = this.#machine.paths.join(project, 'pyproject.toml');
+      if (!this.texts.has(path)) this.#addManifest(path);
+    }
   }
 
   #addLock(path: string): void {
@@ -269,7 +284,10 @@ export class DependencyFiles {
     if (locked && !hasCode) return [];
     this.#requirePython(manifest.project?.['requires-python']);
     const project = { directory, manifest, workPath, ...(locked && { locked }) };
-    const wheel = hasCode ? editableWheel(this.#machine, project) : undefined;
+    const workspace = locked ? undefined : workspaceOf(this.#machine, directory);
+    // uv would reject a second origin of a member that it installs as a source.
+    const isImitated = hasCode && !workspace?.sources.includes(directory);
+    const wheel = isImitated ? editableWheel(this.#machine, project) : undefined;
     if (wheel === undefined) {
       this.usesIndex = true;
       this.#addPackage(directory);
@@ -277,7 +295,7 @@ export class DependencyFiles {
       return [(onNode) => `-e ${fileUrl(onNode(directory))}${tail}`];
     }
     // Only uv understands the sources of the dependencies.
-    if (!locked && manifest.tool?.uv?.sources && !this.texts.has(path)) {
+    if (!locked && (manifest.tool?.uv?.sources ?? workspace) && !this.entryPoints.includes(path)) {
       this.#addManifest(path);
       this.entryPoints.push(path);
     }

@@ -43,7 +43,8 @@ export function editableWheel(
     !pureBackend.test(build['build-backend'] ?? 'setuptools') ||
     manifest.tool?.setuptools?.['ext-modules'] !== undefined ||
     machine.files.kindOf(machine.paths.join(directory, 'setup.py')) !== undefined;
-  if (mayCompile && !usesGit && workPath !== undefined) return undefined;
+  const needsBackend = mayCompile || hasOwnLayout(machine, directory, manifest);
+  if (needsBackend && !usesGit && workPath !== undefined) return undefined;
   const stem = normalised(name).replaceAll('-', '_');
   const version =
     project.version ??
@@ -107,6 +108,24 @@ function dependencyFields(project: NonNullable<Pyproject['project']>): readonly 
   return [...fields(project.dependencies ?? []), ...extras];
 }
 
+/** Whether the project maps its packages to directories in a way that `sourceRoots` does not follow. */
+function hasOwnLayout(
+  machine: CallerMachine,
+  directory: string,
+  { tool = {} }: Pyproject,
+): boolean {
+  const { build: hatch } = tool.hatch ?? {};
+  const config = machine.text(machine.paths.join(directory, 'setup.cfg'), 'settings') ?? '';
+  return (
+    Object.keys(tool.setuptools?.['package-dir'] ?? {}).some((name) => name !== '') ||
+    /^\s*package_dir\b/m.test(config) ||
+    hatch?.packages !== undefined ||
+    [hatch, hatch?.targets?.wheel].some(
+      (it) => (it?.sources ?? it?.['dev-mode-dirs'] ?? it?.['force-include']) !== undefined,
+    )
+  );
+}
+
 /** Returns the relative directories that contain the project's importable packages. */
 function sourceRoots(
   machine: CallerMachine,
@@ -114,12 +133,13 @@ function sourceRoots(
   { tool = {} }: Pyproject,
   stem: string,
 ): readonly string[] {
-  const { setuptools = {}, hatch, poetry, uv } = tool;
+  const { setuptools = {}, hatch, pdm, poetry, uv } = tool;
   const declared = [
     setuptools['package-dir']?.[''],
     ...((!Array.isArray(setuptools.packages) && setuptools.packages?.find?.where) || []),
     ...(hatch?.build?.targets?.wheel?.packages ?? []).map((it) => it.replace(/[^/]+\/?$/, '')),
     ...(poetry?.packages ?? []).map(({ from = '' }) => from),
+    pdm?.build?.['package-dir'],
     uv?.['build-backend']?.['module-root'],
   ].filter((root) => root !== undefined);
   if (declared.length > 0) return [...new Set(declared)];
