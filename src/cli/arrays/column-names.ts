@@ -43,7 +43,7 @@ export function withPositions(template: string, { names, origin }: Header): stri
     if (!looksLikeName.test(name)) return word;
     throw new MusterError('INVALID_ARGUMENT', `${word} matches no column in ${origin}`, {
       details: `the header is: ${names.join(', ').slice(0, 500)}`,
-      suggestion: `correct the name, or remove any title above the header; for literal braces, write { ${inner} }`,
+      suggestion: `correct the name, add --csv to split the columns, or remove any title above the header; for literal braces, write { ${inner} }`,
     });
   });
 }

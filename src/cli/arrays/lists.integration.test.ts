@@ -61,6 +61,10 @@ test('names count the columns of every list, and --header needs no value', async
   await assertCommands(line, 'a;b\n1,5;"x\r\n""y"""\n', `echo 7 'x\n"y"'\n`);
 });
 
+test('a header alone splits at tabs', async () => {
+  await assertCommands('--header : echo {b} {a} :::: @', 'a\tb\n1,5\t2\n', "echo 2 '1,5'\n");
+});
+
 test('a list that could be misread is rejected with its cause', async () => {
   const sheet = '--csv --header echo {a} :::: @';
   for (const [line, content, message] of [

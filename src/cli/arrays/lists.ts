@@ -84,7 +84,10 @@ export async function readTable(
     const name = 'file' in source ? nameOf(source.file) : `list ${at + 1}`;
     const isPaired = sources.length > 1 && (xapply || source.isLinked || sources[at + 1]?.isLinked);
     const items = await readList(cli, source, name, { ...options, isPaired });
-    const rows = pattern ? splitColumns(items, pattern, name) : items;
+    // As in GNU parallel, a header alone splits at tabs.
+    const hasTabs = header && !csv && items[0]?.cells[0]?.includes('\t');
+    const splitter = pattern ?? (hasTabs ? /\t/ : undefined);
+    const rows = splitter ? splitColumns(items, splitter, name) : items;
     checkShape(rows, name, options);
     const [first] = rows;
     if (header && first) {
