@@ -55,13 +55,14 @@ export function InvitationTable(props: {
 }
 
 function Revoke({
-  invitation: { id, kind, node, used_from: usedFrom },
+  invitation: { id, kind, node, used_from: usedFrom, is_node_removed: isRemoved },
   onClosed,
 }: {
   readonly invitation: InvitationView;
   readonly onClosed: () => void;
 }) {
   const path = kind === 'user' ? '/user-invitations/:id' : '/join/codes/:id';
+  if (isRemoved) return <span class="muted">Node removed</span>;
   if (usedFrom === null) {
     return (
       <ConfirmButton

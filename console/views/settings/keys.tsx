@@ -172,7 +172,11 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
       action="Create"
       cancel="Cancel"
       onClose={() => (secret.value === null ? onClose() : undefined)}
-      onConfirm={async () => (secret.value = (await create()).key)}
+      onConfirm={async () => {
+        const created = await create();
+        name.value = created.name ?? name.value;
+        secret.value = created.key;
+      }}
     >
       <TextField label="Name" name="name" value={name} maxLength={64} hint="e.g. ci or grafana" />
       <SelectField

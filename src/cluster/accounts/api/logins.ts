@@ -14,6 +14,7 @@ export const ClusterName = Type.Object({ id: Type.String(), name: Type.String() 
 
 export const Login = namedObject('Login', {
   id: Type.String(),
+  name: Type.Optional(Type.String({ description: 'its name in the list of API keys' })),
   user: Type.String(),
   role: Role,
   key: Type.String({ description: 'the secret; returned only once' }),

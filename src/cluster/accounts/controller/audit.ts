@@ -48,6 +48,8 @@ export class Audit {
    * One limiter per result, action and actor, so that a flood of one kind cannot suppress another
    * kind.
    */
+  /** When each cause of `deniedConnection` was last recorded. It is cleared when it is full. */
+  readonly #deniedAtMs = new Map<string, number>();
   readonly #limiters = new Map<string, AuditRateLimiter>();
 
   constructor(store: Store, clock: Clock) {
@@ -119,6 +121,16 @@ export class Audit {
   /** Records a denied request from a client that is expected to keep retrying. */
   async deniedRepeatedly(caller: Caller, change: AuditLine): Promise<void> {
     await this.#limiterFor(caller, change, 'denied').addThrottled(caller, change);
+  }
+
+  /** Like `deniedRepeatedly`, but at most once an hour for each cause, because a removed node retries forever. */
+  async deniedConnection(caller: Caller, change: AuditLine): Promise<void> {
+    const nowMs = this.#clock.now();
+    const cause = `${change.action} ${caller.source} ${change.details}`;
+    if (nowMs - (this.#deniedAtMs.get(cause) ?? -Infinity) < 60 * minuteMs) return;
+    if (this.#deniedAtMs.size >= limitersMax) this.#deniedAtMs.clear();
+    this.#deniedAtMs.set(cause, nowMs);
+    await this.deniedRepeatedly(caller, change);
   }
 
   /** Resolves when the entry is stored, or after `entryWaitMsMax`, while the write continues. */

@@ -61,9 +61,10 @@ export class Logins {
     for (let count = 2; keys.findByName(name); count++) name = `${base}-${count}`;
     // `admin` is only an upper bound. Each request uses the account's current role.
     const fields = { ...login, name, role: 'admin', expiresInMs: null, isLogin: true } as const;
-    const { record, key } = await keys.create(fields, commit);
+    const { record, key } = await keys.create(fields, commit.withAuditFields({ details: name }));
     return {
       id: record.id,
+      name,
       user: user.name,
       role: user.role,
       key,

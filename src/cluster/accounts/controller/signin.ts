@@ -55,7 +55,7 @@ export class SigninOperations {
       subject: 'an unauthenticated client',
       ...(reason !== undefined && { details: reason }),
     };
-    await this.#deps.audit.deniedRepeatedly({ principal: null, source }, change);
+    await this.#deps.audit.deniedConnection({ principal: null, source }, change);
   }
 
   /** Exchanges a sign-in link's token for a session. Rejects with UNAUTHENTICATED. */

@@ -41,6 +41,7 @@ const invitationFields = {
   used_from: nullable(Type.String({ description: 'address of the first use' })),
   node_id: nullable(Type.String({ description: 'the node that has joined with the invitation' })),
   node: nullable(Type.String({ description: 'the present name of that node' })),
+  is_node_removed: Type.Optional(Type.Boolean()),
 };
 
 /** An open or recently used invitation, without its secret. */

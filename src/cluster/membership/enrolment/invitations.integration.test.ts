@@ -194,9 +194,30 @@ test('a link sets a first password once, and survives previews and mistakes', as
   assert.equal(await accept(invitation, { password: 'short', repeated: 'short' }), 400);
   assert.equal(await accept(invitation, {}, { origin: 'https://evil.example' }), 403);
   const statuses = await Promise.all([accept(invitation), accept(invitation)]);
-  assert.deepEqual(new Set(statuses), new Set([303, 401]));
+  assert.deepEqual([...statuses, await accept(invitation)], [303, 303, 303], 'a double click');
+  const other = 'the password of a thief';
+  assert.equal(await accept(invitation, { password: other, repeated: other }), 401);
+  assert.equal(await accept(invitation, { token: invitation.id + '0'.repeat(24) }), 401);
+  const { text } = await client.call('GET', pathname + search);
+  assert.match(text, /first used from \S+ on \d+ \w+ \d{4} at \d\d:\d\d UTC/);
   await assert.rejects(signIn(invitation), unauthenticated);
   await call(201, 'POST session', undefined, { name: 'ben', password });
+});
+
+test('the audit log has one entry for an invitation, and names the key of each login', async () => {
+  await inviteUser('ben');
+  const create = () => call(201, 'POST logins', owner, { user: 'ben', device: 'laptop' });
+  await create();
+  assert.equal((await create()).json.data.name, 'ben@laptop-2');
+  const entries: readonly Record<string, string>[] = (await call(200, 'GET audit', owner)).json
+    .data;
+  assert.deepEqual(
+    entries
+      .filter((it) => it['subject'] === 'ben')
+      .map((it) => `${it['action']} ${it['details'] ?? ''}`.trim())
+      .toSorted(),
+    ['login.create ben@laptop', 'login.create ben@laptop-2', 'user.create', 'user.invite'],
+  );
 });
 
 test('a link replaces no password, and none exists for a machine or one’s own device', async () => {

@@ -156,8 +156,8 @@ export class Enrolment {
   }
 
   /** Checks an invitation like `redeemLogin`, without using it. */
-  screenLogin(message: LoginByCode) {
-    return this.#codes.screenLogin(message);
+  screenLogin(message: LoginByCode, options: { readonly mayBeUsed?: boolean } = {}) {
+    return this.#codes.screenLogin(message, options);
   }
 
   /** Deletes a join code in any state. */

@@ -141,7 +141,11 @@ export class Invitations {
       }
       const addresses = this.#addresses(address);
       const user =
-        known ?? (await accounts.createUser({ name, role: role ?? 'submitter' }, call.commit));
+        known ??
+        (await accounts.createUser(
+          { name, role: role ?? 'submitter' },
+          call.commit.withAuditFields({ action: 'user.create' }),
+        ));
       // Otherwise, the thief of a login could keep access through a further device.
       const maker = actsAs(call, user) ? creatorOfCaller(call.caller) : null;
       const isPowerful = lesserRole(user.role, 'submitter') !== user.role;
@@ -226,6 +230,14 @@ export class Invitations {
     if (invitationKind(record) !== 'user') throw setsNoPassword();
     const { name, role } = this.#requireUserOfLink(grant);
     return { cluster: this.#deps.clusterName, user: name, role };
+  }
+
+  /** Returns the user of a genuine link that has been used, or else undefined. */
+  async userOfUsedLink(token: string): Promise<string | undefined> {
+    const found = await this.#deps.enrolment
+      .screenLogin(messageOfLink(token), { mayBeUsed: true })
+      .catch(() => undefined);
+    return found?.record.loginId === undefined ? undefined : this.#userOf(found.grant)?.name;
   }
 
   /**
@@ -331,6 +343,7 @@ export class Invitations {
       used_from: record.firstUse?.source ?? null,
       node_id: record.usedBy,
       node: this.#deps.enrolment.node(record.usedBy)?.name ?? null,
+      is_node_removed: this.#deps.enrolment.node(record.usedBy)?.state === 'removed',
     };
   }
 

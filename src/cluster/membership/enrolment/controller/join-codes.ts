@@ -23,7 +23,6 @@ import { fromHex, toHex } from '../../../../lib/bytes.ts';
 import { type ErrorCode, MusterError } from '../../../../lib/errors.ts';
 import { isServerAddress } from '../../../../lib/ip-address.ts';
 import type { OutboundCause } from '../../../../lib/reach.ts';
-import { isoTime } from '../../../../lib/wall-time.ts';
 import {
   type AuditedCommit,
   commitWith,
@@ -198,7 +197,7 @@ export class JoinCodes {
   }
 
   /** Returns the invitation whose login this message may get now. Rejects with UNAUTHENTICATED. */
-  async screenLogin({ code_id: id, secret }: LoginByCode) {
+  async screenLogin({ code_id: id, secret }: LoginByCode, { mayBeUsed = false } = {}) {
     const record = await this.#get(id);
     const secretHash = sha256(fromHex(secret) ?? new Uint8Array());
     const verdict = joinCodeVerdict(
@@ -208,7 +207,7 @@ export class JoinCodes {
       this.#deps.clock.wallNow(),
     );
     if (!record || verdict !== 'good') throw verdictError(verdict, record);
-    if (record.loginId !== undefined) throw verdictError('used', record);
+    if (record.loginId !== undefined && !mayBeUsed) throw verdictError('used', record);
     if (!record.login) {
       throw new MusterError('UNAUTHENTICATED', 'this invitation signs no user in', {
         suggestion: 'ask an admin to run: muster users invite NAME',
@@ -382,12 +381,18 @@ const verdictErrors: Readonly<Record<JoinCodeVerdict, readonly [ErrorCode, strin
   used: ['UNAUTHENTICATED', 'the join code has been used by another machine'],
 };
 
+/** Returns a text such as `9 January 2027 at 01:42 UTC`. */
+function readableTime(atMs: number): string {
+  const style = { dateStyle: 'long', timeStyle: 'short', timeZone: 'UTC' } as const;
+  return `${new Date(atMs).toLocaleString('en-GB', style)} UTC`;
+}
+
 function verdictError(verdict: JoinCodeVerdict, record?: JoinCodeRecord): MusterError {
   const [code, message] = verdictErrors[verdict];
   const user = record && invitedUser(record);
   if (verdict === 'used' && record?.firstUse) {
     return new MusterError(code, message, {
-      details: `first used from ${record.firstUse.source} at ${isoTime(record.firstUse.at)}`,
+      details: `first used from ${record.firstUse.source} on ${readableTime(record.firstUse.at)}`,
       suggestion: `if that was not you, ask the inviter to run: muster ${user ? 'users' : 'nodes'} uninvite ${record.id}`,
     });
   }

@@ -53,19 +53,27 @@ export function invitationPages(
     { ...options, bodyLimit: formBytesMax, schema: { hide: true, body: PasswordForm } },
     async ({ raw, caller, headers, body: { token, password, repeated } }, reply) => {
       rejectCrossOrigin(raw);
-      const terms = await guardCode(caller.source, () => invitations.inspectLink(token));
+      const signIn = (name: string) =>
+        signin.signIn(caller, { name, password, remember: false }, headers['user-agent'] ?? null);
+      let terms: LinkTerms | undefined;
       try {
+        terms = await guardCode(caller.source, () => invitations.inspectLink(token));
         if (password !== repeated)
           throw new MusterError('INVALID_ARGUMENT', 'the passwords do not match');
         await invitations.acceptLink(token, password, caller.source);
       } catch (error) {
-        if (!(error instanceof MusterError) || error.code !== 'INVALID_ARGUMENT') throw error;
-        reply.statusCode = errorMeanings[error.code].httpStatus;
-        return reply.headers(formHeaders).send(formPage(token, terms, error));
+        if (terms && error instanceof MusterError && error.code === 'INVALID_ARGUMENT') {
+          reply.statusCode = errorMeanings[error.code].httpStatus;
+          return reply.headers(formHeaders).send(formPage(token, terms, error));
+        }
+        // After a double click, the browser shows only the second response. The password proves that the same
+        // person has used the link.
+        const user = await invitations.userOfUsedLink(token);
+        const session = user === undefined ? undefined : await signIn(user).catch(() => undefined);
+        if (session === undefined) throw error;
+        return sendSession(reply, session, '/');
       }
-      const credentials = { name: terms.user, password, remember: false };
-      const session = await signin.signIn(caller, credentials, headers['user-agent'] ?? null);
-      return sendSession(reply, session, '/');
+      return sendSession(reply, await signIn(terms.user), '/');
     },
   );
 }
