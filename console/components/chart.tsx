@@ -2,6 +2,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { isLight } from '../api/theme.ts';
+import { currentValue } from '../model/current-value.ts';
 import { byteRate, celsius, percent, size, timestamp } from '../model/format.ts';
 import { sparklinePath } from '../model/sparkline.ts';
 import type { ChartLine, ChartPoint, ChartTimes, ChartUnit, Plot } from './plot.ts';
@@ -67,9 +68,9 @@ export function Chart({
       </figcaption>
       <div ref={container} class="plot" role="img" aria-label={`Line chart: ${title}`} />
       <ul class="chart-legend">
-        {lines.map(({ label, values }, index) => {
+        {lines.map(({ label, values, sampledAtMs = times.atMs }, index) => {
           const value =
-            (hovered ? hovered.values[index] : values.findLast((it) => it !== null)) ?? null;
+            (hovered ? hovered.values[index] : currentValue(values, sampledAtMs, times)) ?? null;
           return (
             <li key={label}>
               <span

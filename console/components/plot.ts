@@ -12,6 +12,8 @@ export interface ChartLine {
   readonly label: string;
   /** Null marks a missing sample. */
   readonly values: readonly (number | null)[];
+  /** When the line was measured, if that differs from the chart's times. */
+  readonly sampledAtMs?: readonly number[];
 }
 
 /** The samples of a chart and its x-axis. Times are in ms since the Unix epoch. */

@@ -18,7 +18,7 @@ export function alignSeries(all: readonly Series[], gapMs: number) {
         ? (series.values[last] ?? null)
         : null;
     });
-    return { label: series.label, values };
+    return { label: series.label, values, sampledAtMs: series.atMs };
   });
   return { lines, times: { atMs, fromMs: atMs[0] ?? 0, toMs: atMs.at(-1) ?? 0, gapMs } };
 }

@@ -11,3 +11,9 @@ test('only the labels that were changed or removed are sent', () => {
     'gpu=big',
   ]);
 });
+
+test('a value with a space is rejected with that cause', () => {
+  const expected = { message: /space/, suggestion: 'write room=living-room' };
+  assert.throws(() => labelChanges({}, 'rack=2\nroom=living room'), expected);
+  assert.deepEqual(labelChanges({}, 'rack=2 room = a'), ['rack=2', 'room=a']);
+});

@@ -73,10 +73,14 @@ function plainTest<Row>(term: Term, fields: Fields<Row>): ((row: Row) => boolean
   if (of === undefined) {
     return `unknown field ${field}; valid fields are ${Object.keys(fields).join(', ')}`;
   }
-  const operand = numberOf(value);
+  const operand = numberOf(isSizeInGib(field, value) ? `${value}g` : value);
   if (/[<>]/.test(operator) && operand === null) return `${field}${operator} needs a number`;
   return (row) => compare(of(row), operator, value.toLowerCase(), operand);
 }
+
+/** No machine has less than 10,000 bytes, so `vram>20` means the GiB of the column's heading. */
+const isSizeInGib = (field: string, value: string): boolean =>
+  (field === 'vram' || field === 'memory') && /^\d{1,4}(\.\d+)?$/.test(value);
 
 function compare(
   actual: FieldValue,

@@ -7,10 +7,13 @@ import type { ClusterCa } from '../../cluster/membership/pki/controller.ts';
 import type { Controllers } from '../../core/high-availability/controller.ts';
 import type { NodeDirectory } from '../../core/nodes/controller/directory.ts';
 import type { DispatcherView } from '../../core/scheduler/view.ts';
+import { canonicalJson } from '../../lib/canonical-json.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { toMusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
+import type { DataOf } from '../../platform/link/model/messages.ts';
 import { dependantsOf } from '../../platform/removals/controller.ts';
 import { Collection, commitWith } from '../../platform/store/controller/collection.ts';
 import { memory as memoryEndpoints, regions } from './api.ts';
@@ -44,6 +47,7 @@ export function memoryModule(
     replicas,
     clock,
     record: (nodeId) => enrolment.node(nodeId),
+    records: () => enrolment.listNodes(),
     caPem: () => ca.facts.ca_pem,
     soleController() {
       const [voter, ...others] = controllers.view().controllers.filter((each) => each.voter);
@@ -51,10 +55,11 @@ export function memoryModule(
     },
   });
   /** The last report of each node with such regions. It is stored, because most removed nodes are offline. */
-  const persistent = new Collection<{ readonly count: number }>('persistent_regions');
-  function storeCount(nodeId: string, count: number): void {
-    if (count === (persistent.get(nodeId)?.count ?? 0)) return;
-    const step = count > 0 ? persistent.put(nodeId, { count }) : persistent.delete(nodeId);
+  const persistent = new Collection<DataOf<'persistent_regions'>>('persistent_regions');
+  function storeReport(nodeId: string, report: DataOf<'persistent_regions'>): void {
+    const known = persistent.get(nodeId);
+    if (known ? canonicalJson(report) === canonicalJson(known) : report.count === 0) return;
+    const step = report.count > 0 ? persistent.put(nodeId, report) : persistent.delete(nodeId);
     commitWith()
       .commit(store, [], [step])
       .catch((error: unknown) => {
@@ -65,8 +70,10 @@ export function memoryModule(
   const module: ControllerModule = {
     dependants: {
       node({ id }) {
-        const count = persistent.get(id)?.count ?? 0;
-        const description = `${counted(count, 'persistent memory region')}; see \`muster mem list\``;
+        const { count = 0, names = [] } = persistent.get(id) ?? {};
+        const shown = [...names.map(printable), ...(count > names.length ? ['…'] : [])].join(', ');
+        const which = names.length > 0 ? `: ${shown}` : '; see `muster mem list`';
+        const description = counted(count, 'persistent memory region') + which;
         return dependantsOf('loses', 'region', count > 0 ? [description] : []);
       },
     },
@@ -80,7 +87,7 @@ export function memoryModule(
       endpoints.add(regions, regionOperations({ regionClient }, operations.open));
     },
     linkHandlers: {
-      persistent_regions: ({ count }, nodeId) => storeCount(nodeId, count),
+      persistent_regions: (report, nodeId) => storeReport(nodeId, report),
       auth_request: async (request, nodeId) => memory.callerOf(request, nodeId),
       local_memory_request: (request, nodeId) => memory.localAccessFor(request, nodeId),
       memory_route_request: (request) => memory.routeFor(request),
@@ -90,7 +97,7 @@ export function memoryModule(
     },
     onNodeChanged({ id: nodeId, state }) {
       if (state !== 'removed') return;
-      storeCount(nodeId, 0);
+      storeReport(nodeId, { count: 0 });
       replicas
         .forget((id) => enrolment.node(id)?.state === 'active')
         .catch((error: unknown) => {

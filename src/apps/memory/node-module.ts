@@ -65,17 +65,19 @@ export function memoryModule(
       changed() {
         if (gpu) return;
         void lending.hold(Math.round(ram.use.usedBytes / heldStepBytes) * heldStepBytes);
-        if (ram.use.persistentRegions !== reportedCount) reportPersistent();
+        if (persistentText() !== reportedText) reportPersistent();
       },
     });
   }
 
-  let reportedCount: number | undefined;
+  let reportedText: string | undefined;
+  const persistentText = () => JSON.stringify([ram.use.persistentRegions, ram.use.persistentNames]);
   /** The count is unknown while the process is not running, and the regions are then still on the disk. */
   function reportPersistent(): void {
-    const count = ram.use.persistentRegions;
-    reportedCount = count;
-    if (count !== undefined) link.send({ message_type: 'persistent_regions', data: { count } });
+    const { persistentRegions: count, persistentNames: names = [] } = ram.use;
+    reportedText = persistentText();
+    if (count !== undefined)
+      link.send({ message_type: 'persistent_regions', data: { count, names: [...names] } });
   }
 
   /** Selects the GPU with the most free memory among those that no task uses. */

@@ -162,6 +162,8 @@ export interface MemoryUsage {
   readonly regions: number;
   /** Absent if the process was started by an earlier release. */
   readonly persistentRegions?: number;
+  /** See `PersistentRegions.names`. */
+  readonly persistentNames?: readonly string[];
   readonly connections: number;
 }
 

@@ -49,6 +49,22 @@ test('an offline node keeps its capacity, version, tags and last contact after a
   assert.deepEqual([pi.version, pi.tags], [version, ['camera']]);
 });
 
+test('an offline node keeps its GPUs, without their load, after a restart of the controller', async (t) => {
+  const { cluster, worker, record } = await withWorker(t);
+  const card = { id: 0, model: 'RTX 4090', uuid: 'GPU-1' };
+  const firstAt = cluster.modules.lastSeen.of(record.id)?.at;
+  await until('the GPU is known', () => {
+    worker.reportMetrics({ system_metrics: {}, gpus: [{ ...card, utilization: 97 }] });
+    const { gpus, lastSeenAt } = cluster.nodeDirectory.find('pi');
+    return gpus.length === 1 && lastSeenAt !== firstAt;
+  });
+  await cluster.modules.lastSeen.stop?.();
+  const [stored] = await cluster.store.documents('last_seen');
+  const { nodeDirectory } = await restartedWith(t, record.id, stored?.body);
+  nodeDirectory.update(record);
+  assert.deepEqual(nodeDirectory.find('pi').gpus, [card]);
+});
+
 test('the removal of an offline node names its shares and regions after a crash of the controller', async (t) => {
   const cluster = await testCluster();
   t.after(() => cluster.stop());
@@ -63,7 +79,10 @@ test('the removal of an offline node names its shares and regions after a crash 
   };
   const worker = new TestWorker(cluster, joined, { lending: { ...offer, rules } });
   t.after(() => worker.http.close());
-  cluster.modules.memory.linkHandlers?.persistent_regions?.({ count: 2 }, joined.nodeId);
+  cluster.modules.memory.linkHandlers?.persistent_regions?.(
+    { count: 2, names: ['cache (ann)'] },
+    joined.nodeId,
+  );
   const store = createMemoryStore();
   await store.open();
   for (const collection of ['last_seen', 'persistent_regions'] as const) {
@@ -82,6 +101,7 @@ test('the removal of an offline node names its shares and regions after a crash 
     loses.map(({ kind }) => kind),
     ['region', 'share'],
   );
+  assert.match(JSON.stringify(loses), /2 persistent memory regions: cache \(ann\), …/);
 });
 
 test('a node has an uptime only while it is online', async (t) => {

@@ -1,6 +1,7 @@
 /** Combines a node's stored record with the scheduler's live state. */
 
 import { effectiveRoles } from '../../cluster/membership/identity/model/trust.ts';
+import type { Gpu } from '../../domain/nodes/inventory.ts';
 import { type Liveness, versionProblemText } from '../../domain/nodes/liveness.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import type { Resources } from '../../domain/nodes/resources.ts';
@@ -21,6 +22,8 @@ export interface LastSeen {
   /** Older records lack the version and the tags. */
   readonly version?: string;
   readonly tags?: readonly string[];
+  /** Absent if it had none. */
+  readonly gpus?: readonly Gpu[];
   /** Absent if it shared nothing. */
   readonly shares?: Shares;
 }
@@ -39,6 +42,7 @@ export function lastSeenOf(live: Readonly<SchedulerNode> | undefined): LastSeen 
     at,
     capacity,
     gpuCount: gpus.count,
+    ...(live.reportedGpus.length > 0 && { gpus: live.reportedGpus }),
     ...(directories.length > 0 && {
       shares: { directories, named_directories, served_directories },
     }),
@@ -93,6 +97,7 @@ export function nodeStatus(
     },
     capacity: seen?.capacity ?? noResources,
     gpuCount: seen?.gpuCount ?? 0,
+    gpus: seen?.gpus ?? live?.reportedGpus ?? [],
     ...usageOf(live),
     metrics: metricsOf(live, state),
     machine: registration?.machine ?? null,
@@ -124,7 +129,6 @@ function metricsOf(
 function usageOf(live: Readonly<SchedulerNode> | undefined) {
   return {
     reserved: live?.reserved ?? noResources,
-    gpus: live?.reportedGpus ?? [],
     gpusHeld: live?.gpus.heldCount ?? 0,
     loads: live?.loads ?? [],
     holdersOf: (uuid: string) => live?.gpus.reservations.holdersOf(uuid) ?? [],

@@ -193,6 +193,7 @@ class RunningMemory {
       usedBytes,
       regions: count,
       persistentRegions: this.#regions?.persistent.count ?? 0,
+      persistentNames: this.#regions?.persistent.names() ?? [],
       connections: this.#memoryServer?.connections ?? 0,
     };
   }
@@ -435,7 +436,7 @@ class RunningMemory {
   /** Reports usage to the daemon whenever it changes, because task placement depends on it. */
   #reportUsage(): void {
     const use = this.#usage();
-    const text = `${use.lentBytes} ${use.usedBytes} ${use.regions} ${use.persistentRegions}`;
+    const text = `${use.lentBytes} ${use.usedBytes} ${use.regions} ${use.persistentRegions} ${use.persistentNames?.join()}`;
     if (text !== this.#reportedUsage) this.#send({ kind: 'use', use });
     this.#reportedUsage = text;
     const counts = this.#memoryServer?.stats.counts;

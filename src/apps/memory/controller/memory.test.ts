@@ -81,7 +81,8 @@ test('an unresponsive node does not cause its regions to be reported as missing'
     const nodes = [{ id: 'abcd01', name: 'nas', state, address: '10.0.0.2' }];
     const send = () => Promise.reject(new MusterError(nodeError, 'no memory here now'));
     const partialDeps = {
-      nodeDirectory: { list: () => nodes },
+      nodeDirectory: { list: () => (state === 'removed' ? [] : nodes) },
+      records: () => nodes,
       links: { request: send },
       replicas: { get: () => null },
     };

@@ -54,6 +54,8 @@ interface MemoryDeps {
   readonly replicas: ReplicaRecords;
   readonly clock: Clock;
   record(nodeId: string): NodeRecord | undefined;
+  /** Includes the removed nodes, which the directory lacks. */
+  records(): readonly NodeRecord[];
   caPem(): string;
   /** The id of this controller's node, or null if another controller can take over automatically. */
   soleController(): string | null;
@@ -338,7 +340,9 @@ export class Memory {
     if (handle !== null) {
       const named = addressableNodes(this.#deps.nodeDirectory.list()).filter(isCandidate);
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
-      return await this.#findAt(home, query);
+      if (home) return await this.#findAt(home, query);
+      const former = this.#deps.records().find(({ id }) => id.startsWith(handle.slice(0, 4)));
+      throw former?.state === 'removed' ? nodeRemoved(former) : regionNotFound();
     }
     if (only?.[0] && only.every((node) => node.isOutbound))
       throw outboundOnlyError(only[0].name, 'hold remote memory');
@@ -356,12 +360,7 @@ export class Memory {
     throw noCapacity(size, best, isGpu, only !== null);
   }
 
-  async #findAt(
-    node: NodeStatus | undefined,
-    query: DataOf<'memory_access_request'>,
-  ): Promise<Found> {
-    if (node === undefined) throw regionNotFound();
-    if (node.state === 'removed') throw nodeRemoved(node);
+  async #findAt(node: NodeStatus, query: DataOf<'memory_access_request'>): Promise<Found> {
     if (node.isOutbound) throw outboundOnlyError(node.name, 'serve remote memory');
     // The node may still have the region: in its memory server, or on disk if it is persistent.
     if (node.state !== 'online' || node.address === null) throw nodeUnresponsive(node);
@@ -639,7 +638,7 @@ function regionLost(nodes: readonly NodeStatus[], isConfirmed: boolean): MusterE
   });
 }
 
-function nodeRemoved({ name }: NodeStatus): MusterError {
+function nodeRemoved({ name }: NodeRecord): MusterError {
   return new MusterError('DATA_LOSS', 'the region is lost, unless it was freed earlier', {
     details: `its node ${name} was removed from the cluster`,
     suggestion: 'allocate a new region: muster mem alloc',

@@ -141,8 +141,10 @@ export const memoryMessages = defineMessages({
     }),
   },
 
-  /** Reports the number of a node's persistent regions, which its removal would lose. */
-  persistent_regions: { data: { count: Count } },
+  /** Reports a node's persistent regions, which its removal would lose. `names` describes the first few. */
+  persistent_regions: {
+    data: { count: Count, names: Type.Optional(Type.Array(text(200), { maxItems: 10 })) },
+  },
 
   /** Requests the list of regions on a node. */
   region_list_request: {

@@ -149,6 +149,9 @@ export interface StoreBatch {
   settled(code: number): void;
 }
 
+/** As in the link message `persistent_regions`. */
+const namesMax = 10;
+
 /** The set of persistent regions and their pending changes. */
 export class PersistentRegions {
   readonly #regions: PersistedRegionTable;
@@ -162,6 +165,17 @@ export class PersistentRegions {
 
   get count(): number {
     return this.#bySlot.size;
+  }
+
+  /** Describes the first regions for people, as in `cache (ann)`. */
+  names(): readonly string[] {
+    return [...this.#bySlot.keys().take(namesMax)].map((slot) => {
+      const { label } = this.#regions.infoOf(slot, null, 0);
+      return `${label || 'no label'} (${this.#regions.ownerNameOf(slot) ?? 'anonymous'})`.slice(
+        0,
+        200,
+      );
+    });
   }
 
   /** The total size of all persistent regions. */

@@ -13,6 +13,7 @@ import {
   commitWith,
   type Step,
 } from '../../../platform/store/controller/collection.ts';
+import { withoutLoad } from '../inventory/model/gpu-load.ts';
 import { type LastSeen, lastSeenOf } from '../model.ts';
 import type { NodeDirectory } from './directory.ts';
 import type { NodeMetrics } from './metrics.ts';
@@ -36,7 +37,8 @@ export function lastSeenModule(
   function renewal(nodeId: string, lagMsMax: number): readonly Step[] {
     const seen = nodeDirectory.record(nodeId) && lastSeenOf(nodeDirectory.live(nodeId));
     if (!seen || Math.abs(seen.at - (stored.get(nodeId)?.at ?? -Infinity)) <= lagMsMax) return [];
-    return [stored.put(nodeId, seen, { isBookkeeping: true })];
+    const idle = { ...seen, ...(seen.gpus && { gpus: seen.gpus.map(withoutLoad) }) };
+    return [stored.put(nodeId, idle, { isBookkeeping: true })];
   }
 
   async function catchUpWithMetrics(nodeId: string): Promise<void> {

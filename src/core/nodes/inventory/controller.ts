@@ -213,7 +213,7 @@ export function inventoryNodeView(
 ): InventoryNodeView {
   const view = nodeView(node);
   // The last sample of a node that has gone says nothing about its load now.
-  const isGone = node.state === 'offline' || node.state === 'left';
+  const isGone = node.state === 'suspect' || node.state === 'offline' || node.state === 'left';
   return {
     ...view,
     cpu_usage: isGone ? null : roundToStep(view.cpu_usage, 1),

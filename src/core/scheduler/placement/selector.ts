@@ -74,7 +74,7 @@ export const selectorFieldNames = [
  * Returns the fields by which a list of nodes or GPUs can be filtered, so that a filter matches the
  * same nodes as `--on`.
  * @param text The filter. Any unknown field in it is treated as a label.
- * @param extra Additional fields of the list. They take precedence over labels with the same name.
+ * @param extra Additional fields of the list. A term for one of them also matches a label of that name.
  */
 export function selectorFields<Row>(
   text: string,
@@ -82,12 +82,16 @@ export function selectorFields<Row>(
   gpuOf: (row: Row) => SelectableGpu | null,
   extra: Fields<Row>,
 ): Fields<Row> {
-  const labels = parseTerms(text).flatMap(({ field }) =>
-    field === null ? [] : Object.entries(namesWith(field)),
-  );
+  const labels = parseTerms(text).flatMap(({ field }) => {
+    if (field === null) return [];
+    const column = Object.hasOwn(extra, field) ? extra[field] : undefined;
+    const of = (row: Row): FieldValue =>
+      [column?.(row), labelOf(placeOf(row).labels ?? [], field)].flatMap((value) => value ?? []);
+    return [[field, of] as const];
+  });
   return {
-    ...fieldsOf(Object.fromEntries(labels), placeOf),
     ...extra,
+    ...Object.fromEntries(labels),
     ...fieldsOf({ ...nameFields, ...nodeFields }, placeOf),
     ...fieldsOf(gpuFields, gpuOf),
   };

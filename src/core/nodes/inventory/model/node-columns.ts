@@ -7,7 +7,7 @@ import type { DiskFailure } from '../../../../domain/nodes/disk-failure.ts';
 import { gpuBusyPercent } from '../../../../domain/nodes/inventory.ts';
 import { asleepCause } from '../../../../domain/nodes/liveness.ts';
 import { counted } from '../../../../lib/counted-names.ts';
-import type { Fields } from '../../../../lib/filter.ts';
+import { type Fields, parseTerms } from '../../../../lib/filter.ts';
 import type { ColumnValues } from '../../../../lib/list-query.ts';
 import { type SelectableNode, selectorFields } from '../../../scheduler/placement/selector.ts';
 
@@ -157,9 +157,13 @@ export function filterFields(columns: Fields<NodeRow>, filter: string): Fields<N
     },
     ({ gpu }) =>
       gpu && { vendor: gpu.vendor, model: gpu.model, memoryBytes: gpu.memory_total_bytes ?? 0 },
-    { ...columns, ...shownFields },
+    { ...columns, ...shownFields, ...(namesGpuIndex(filter) && { gpu: ({ gpu }) => gpu?.id }) },
   );
 }
+
+/** `gpu:0` means an index, although the names of most models contain a 0. */
+const namesGpuIndex = (filter: string): boolean =>
+  parseTerms(filter).some(({ field, value }) => field === 'gpu' && /^\d\d?$/.test(value));
 
 function selectableNode(node: ListedNode): SelectableNode {
   return {

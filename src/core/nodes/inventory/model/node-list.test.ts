@@ -73,6 +73,13 @@ test('the filter supports node selector fields and table columns', () => {
   assert.throws(() => found('vram>much'), { details: 'vram> needs a number' });
 });
 
+test('a term finds a label that is named like a column, a GPU by its index, and a size in GiB', () => {
+  assert.deepEqual(found('state=old'), ['rig0', 'rig1']);
+  assert.deepEqual(found('state=online state!=old'), ['nas']);
+  assert.deepEqual(found('gpu:0'), ['rig0']);
+  assert.deepEqual(found('vram>20'), ['rig0']);
+});
+
 test('rows of a node stay together, and nodes are ordered by their first row', () => {
   assert.deepEqual(found('', { sort: 'vram' }), ['rig1', 'rig0', 'nas']);
   assert.deepEqual(found('', { sort: 'vram', page_size: 1 }), ['rig1', 'rig0']);
