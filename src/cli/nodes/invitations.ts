@@ -93,6 +93,7 @@ const invitationView = viewOf<InvitationView>('id', {
   creates_user: [],
   node_id: [],
   node: [],
+  is_node_removed: [],
   roles: { value: ({ roles }) => roles.join(' ') },
   created_at: {},
   expires_at: expires,

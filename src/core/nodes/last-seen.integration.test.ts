@@ -53,10 +53,14 @@ test('an offline node keeps its GPUs, without their load, after a restart of the
   const { cluster, worker, record } = await withWorker(t);
   const card = { id: 0, model: 'RTX 4090', uuid: 'GPU-1' };
   const firstAt = cluster.modules.lastSeen.of(record.id)?.at;
+  const pi = () => cluster.nodeDirectory.find('pi');
+  await until('the node has been seen again', () => {
+    worker.connect();
+    return pi().lastSeenAt !== firstAt;
+  });
   await until('the GPU is known', () => {
     worker.reportMetrics({ system_metrics: {}, gpus: [{ ...card, utilization: 97 }] });
-    const { gpus, lastSeenAt } = cluster.nodeDirectory.find('pi');
-    return gpus.length === 1 && lastSeenAt !== firstAt;
+    return pi().gpus.length === 1;
   });
   await cluster.modules.lastSeen.stop?.();
   const [stored] = await cluster.store.documents('last_seen');

@@ -125,7 +125,7 @@ describe('the quick start without root and without bubblewrap', { skip }, () => 
   });
 
   test('the processes of a task connect to each other in a short $TMPDIR', async () => {
-    const output = await expect('muster run --input pool.py -- python3 pool.py');
+    const output = await expect('muster run --no-sync --input pool.py -- python3 pool.py');
     const [, link = ''] = /^\[1, 2\] (\S+)\/tmp$/.exec(output) ?? assert.fail(output);
     await laptop.expect('test', '!', '-L', link);
   });

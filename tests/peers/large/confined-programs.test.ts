@@ -94,7 +94,7 @@ for (const [distribution, version] of [
     for (const [file, [program]] of Object.entries(programs))
       test(`${file} runs without a flag`, async () => {
         const input = `${join(project, file)}:${file}`;
-        const output = await node.expect('run', '--input', input, '--', program, file);
+        const output = await node.expect('run', '--no-sync', '--input', input, '--', program, file);
         assert.equal(output.trim(), '28');
       });
   });

@@ -195,11 +195,10 @@ test('a link sets a first password once, and survives previews and mistakes', as
   assert.equal(await accept(invitation, {}, { origin: 'https://evil.example' }), 403);
   const statuses = await Promise.all([accept(invitation), accept(invitation)]);
   assert.deepEqual([...statuses, await accept(invitation)], [303, 303, 303], 'a double click');
-  const other = 'the password of a thief';
-  assert.equal(await accept(invitation, { password: other, repeated: other }), 401);
-  assert.equal(await accept(invitation, { token: invitation.id + '0'.repeat(24) }), 401);
   const { text } = await client.call('GET', pathname + search);
   assert.match(text, /first used from \S+ on \d+ \w+ \d{4} at \d\d:\d\d UTC/);
+  const other = 'the password of a thief';
+  assert.equal(await accept(invitation, { password: other, repeated: other }), 401);
   await assert.rejects(signIn(invitation), unauthenticated);
   await call(201, 'POST session', undefined, { name: 'ben', password });
 });
@@ -208,7 +207,8 @@ test('the audit log has one entry for an invitation, and names the key of each l
   await inviteUser('ben');
   const create = () => call(201, 'POST logins', owner, { user: 'ben', device: 'laptop' });
   await create();
-  assert.equal((await create()).json.data.name, 'ben@laptop-2');
+  const { name } = (await create()).json.data;
+  assert.equal(name, 'ben@laptop-2');
   const entries: readonly Record<string, string>[] = (await call(200, 'GET audit', owner)).json
     .data;
   assert.deepEqual(

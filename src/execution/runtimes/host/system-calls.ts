@@ -31,7 +31,7 @@ export const numberOf = (name: SystemCall): number => numbers[name][process.arch
 
 const openLibc = () =>
   openCLibrary({
-    syscall: { args: ['i64', 'i64', 'i64', 'i64', 'i64', 'i64', 'i64'], returns: 'int' },
+    syscall: { args: ['u64', 'u64', 'u64', 'u64', 'u64', 'u64', 'u64'], returns: 'int' },
     signal: { args: ['int', 'u64'], returns: 'u64' },
     posix_spawn: { args: ['ptr', 'u64', 'u64', 'u64', 'ptr', 'ptr'], returns: 'int' },
     __errno_location: { args: [], returns: 'ptr' },
@@ -51,8 +51,9 @@ export function call(name: SystemCall, ...args: readonly (number | NodeJS.TypedA
   const errno = libc().__errno_location();
   // This reference keeps the garbage collector from freeing an array whose address has been taken.
   lastArguments[0] = args;
+  // A negative argument is an `int`, of which the kernel reads only the lower half.
   const [a = 0, b = 0, c = 0, d = 0, e = 0, f = 0] = args.map((it) =>
-    typeof it === 'number' ? it : ptr(it),
+    typeof it !== 'number' ? ptr(it) : it < 0 ? it >>> 0 : it,
   );
   const result = libc().syscall(numberOf(name), a, b, c, d, e, f);
   return result < 0 && errno !== null ? -read.i32(errno, 0) : result;

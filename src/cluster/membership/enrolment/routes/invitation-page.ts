@@ -55,6 +55,14 @@ export function invitationPages(
       rejectCrossOrigin(raw);
       const signIn = (name: string) =>
         signin.signIn(caller, { name, password, remember: false }, headers['user-agent'] ?? null);
+      // After a double click, the browser shows only the second response. The password proves that the
+      // same person has used the link.
+      const signInAgain = async () => {
+        const user = await invitations.userOfUsedLink(token);
+        return user === undefined ? undefined : await signIn(user).catch(() => undefined);
+      };
+      const earlier = await signInAgain();
+      if (earlier) return sendSession(reply, earlier, '/');
       let terms: LinkTerms | undefined;
       try {
         terms = await guardCode(caller.source, () => invitations.inspectLink(token));
@@ -66,10 +74,8 @@ export function invitationPages(
           reply.statusCode = errorMeanings[error.code].httpStatus;
           return reply.headers(formHeaders).send(formPage(token, terms, error));
         }
-        // After a double click, the browser shows only the second response. The password proves that the same
-        // person has used the link.
-        const user = await invitations.userOfUsedLink(token);
-        const session = user === undefined ? undefined : await signIn(user).catch(() => undefined);
+        // The first request may have finished in the meantime.
+        const session = terms && (await signInAgain());
         if (session === undefined) throw error;
         return sendSession(reply, session, '/');
       }
