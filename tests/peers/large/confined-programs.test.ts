@@ -51,7 +51,7 @@ class Main { public static void main(String[] args) throws Exception {
 } }`,
   ],
   'server.mjs': [
-    '/opt/node/node',
+    '/opt/node/bin/node',
     `import { fork } from 'node:child_process'; import net from 'node:net'; import os from 'node:os';
 const path = os.tmpdir() + '/own.sock';
 os.networkInterfaces();
@@ -62,8 +62,8 @@ else { const server = net.createServer((it) => it.end('28') && server.close()).l
 
 /** Arguments: the conda environment, a scratch directory, the data directory and the emulator's source. */
 const prepare = `
-mkdir -p "$2/conda" "$2/node"; mount --bind "$1" "$2/conda"; cp -L "$(command -v node)" "$2/node"
-gcc -o "$2/landlock-version" "$4"; chmod a+rx "$2" "$2/node" "$2/node/node" "$2/landlock-version"
+mkdir -p "$2/conda" "$2/node/bin"; mount --bind "$1" "$2/conda"; cp -L "$(command -v node)" "$2/node/bin"
+gcc -o "$2/landlock-version" "$4"; chmod a+rx "$2"; chmod -R a+rx "$2/node" "$2/landlock-version"
 mount --rbind "$2" /opt; install -d -o nobody "$3"
 for path in /usr/bin/bwrap /usr/local/bin/bwrap; do [ ! -e $path ] || mount --bind /dev/null $path; done`;
 
