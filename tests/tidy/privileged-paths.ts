@@ -46,6 +46,7 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     'uses /proc, cgroups and a list that only the driver can write',
   'src/execution/exec-driver/host/uid-range.ts':
     "claims under /run, and the driver's own directory",
+  'src/execution/runtimes/host/supervisor.ts': 'runs as the user of its attempt, and reads /proc',
   'src/execution/runtimes/host/temporary-link.ts':
     'creates and removes one link with a random name, and never follows it',
   'src/execution/network/host-names.ts': 'reads /etc/hosts and /etc/resolv.conf',

@@ -233,7 +233,7 @@ class RunningGateway {
       clock,
       nodeId,
       credentials,
-      loopback: new MachineLoopback(this.#networks, { isForStrangers: true }),
+      loopback: new MachineLoopback(this.#networks, { isForRemoteClients: true }),
       networks: this.#networks,
       isPortTaken,
       relay: () => this.#relay,

@@ -159,7 +159,7 @@ export async function sandboxProcesses(host: ExecHost, attempt: Attempt) {
   return table.filter(({ pid }) => inside.has(pid));
 }
 
-/** Returns the processes of an attempt without a sandbox, except the runner, the lease guard and the supervisor. */
+/** Returns the processes of an attempt without a sandbox, except the runner, lease guard and supervisor. */
 export async function hostProcesses(host: ExecHost, attempt: Attempt) {
   const runnerPid = pidOfRunner(attempt, host.bootId);
   if (runnerPid === undefined) return [];

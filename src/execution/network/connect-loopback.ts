@@ -20,21 +20,21 @@ const hostname = '127.0.0.1';
 /** Connects to loopback ports in the host's network namespace or in an attempt's. */
 export class MachineLoopback implements Loopback {
   readonly #networks: NetworkAccess;
-  readonly #isForStrangers: boolean;
+  readonly #isForRemoteClients: boolean;
 
   /**
-   * @param options With `isForStrangers`, a program on the host network sees an address of the machine instead
-   *   of 127.0.0.1, which many programs exempt from authentication.
+   * @param options With `isForRemoteClients`, a program on the host network sees an address of the machine
+   *   instead of 127.0.0.1, which many programs exempt from authentication.
    */
-  constructor(networks: NetworkAccess, options: { readonly isForStrangers?: boolean } = {}) {
+  constructor(networks: NetworkAccess, options: { readonly isForRemoteClients?: boolean } = {}) {
     this.#networks = networks;
-    this.#isForStrangers = options.isForStrangers === true && process.platform === 'linux';
+    this.#isForRemoteClients = options.isForRemoteClients === true && process.platform === 'linux';
   }
 
   /** Returns a connected socket, or undefined if an ordinary connection to the host's loopback will do. */
   async #connect(port: number, protocol: Protocol, client?: string): Promise<number | undefined> {
     const mapped = await this.#networks.connect(port, protocol, client);
-    const source = mapped === undefined && this.#isForStrangers ? machineAddress() : undefined;
+    const source = mapped === undefined && this.#isForRemoteClients ? machineAddress() : undefined;
     if (source === undefined) return mapped;
     const fd = socketTo(ipv4(port, hostname), protocol, (own) => bindSource(own, ipv4(0, source)));
     if (fd === undefined) throw notListeningError(port);
@@ -73,7 +73,9 @@ export class MachineLoopback implements Loopback {
   }
 }
 
-/** The first IPv4 address outside loopback. Without root, a socket can use only the machine's own addresses. */
+/**
+ * The first IPv4 address outside loopback. Without root, a socket can use only the machine's own addresses.
+ */
 function machineAddress(): string | undefined {
   const all = Object.values(networkInterfaces()).flatMap((found = []) => found);
   return all.find(({ family, internal }) => family === 'IPv4' && !internal)?.address;

@@ -1,6 +1,7 @@
 /**
  * Follows the README's quick start as an ordinary user on a machine without bubblewrap, where Landlock
- * confines tasks in the version of Ubuntu 24.04. The packages come from a small conda channel on the test LAN.
+ * confines tasks in the version of Ubuntu 24.04. The packages come from a small conda channel on the test
+ * LAN.
  */
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
@@ -136,7 +137,7 @@ describe('the quick start without root and without bubblewrap', { skip }, () => 
     await expect(`muster run --network -- ${request}`);
   });
 
-  test('a service does not see a stranger as a local client', async () => {
+  test('a service does not see another machine as a local client', async () => {
     const output = await expect(
       'muster deploy peer --port http --input peer.py -- python3 peer.py 2>&1',
     );

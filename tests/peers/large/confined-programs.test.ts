@@ -1,4 +1,4 @@
-/** Runs the programs that users bring on nodes without a sandbox, with the Landlock of older distributions. */
+/** Runs common programs on nodes without a sandbox, with the Landlock of older distributions. */
 import assert from 'node:assert/strict';
 import { realpathSync } from 'node:fs';
 import { join } from 'node:path';

@@ -123,7 +123,9 @@ export class Audit {
     await this.#limiterFor(caller, change, 'denied').addThrottled(caller, change);
   }
 
-  /** Like `deniedRepeatedly`, but at most once an hour for each cause, because a removed node retries forever. */
+  /**
+   * Like `deniedRepeatedly`, but at most once an hour for each cause, because a removed node retries forever.
+   */
   async deniedConnection(caller: Caller, change: AuditLine): Promise<void> {
     const nowMs = this.#clock.now();
     const cause = `${change.action} ${caller.source} ${change.details}`;

@@ -169,8 +169,9 @@ export function policyOf(
 }
 
 /**
- * Returns a notice for the owner of a node that runs no tasks for lack of confinement, runs them
- * unconfined, or confines them too tightly for common programs. Otherwise returns null. An owner who has set `worker.isolation_min` needs none.
+ * Returns a notice for the owner of a node that runs no tasks for lack of confinement, runs them unconfined,
+ * or confines them too tightly for common programs. Otherwise returns null. An owner who has set
+ * `worker.isolation_min` needs none.
  */
 export function exposureOf(
   { isolationLevels: levels, ownUid, canConfine, limitations }: DriverCapabilities,

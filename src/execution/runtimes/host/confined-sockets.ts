@@ -14,7 +14,8 @@ const { EACCES, ECONNREFUSED, EINVAL, ENETUNREACH, ENOENT } = constants.errno;
 const family = { unix: 1, ipv4: 2, ipv6: 10 };
 const SOL_SOCKET = 1;
 export const socketOptions = { type: 3, sendTimeout: 21, domain: 39, interface: 62 } as const;
-const [IPPROTO_IPV6, IPV6_V6ONLY] = [41, 26];
+const IPPROTO_IPV6 = 41;
+const IPV6_V6ONLY = 26;
 const O_PATH = 0o1000_0000;
 const loopbackInterface = 1;
 /** The wildcard and the standard loopback address, as `ipEndpoint` returns them. */

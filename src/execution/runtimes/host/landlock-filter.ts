@@ -43,9 +43,16 @@ const numbers = {
 };
 
 // From linux/socket.h, linux/net.h, linux/in.h, linux/netlink.h, linux/seccomp.h and asm-generic/ioctls.h.
-const [AF_UNIX, AF_INET, AF_INET6, AF_NETLINK] = [1, 2, 10, 16];
-const [SOCK_STREAM, SOCK_SEQPACKET, SOCK_TYPE_MASK, SOCK_CLOEXEC] = [1, 5, 0xf, 0o200_0000];
-const [IPPROTO_TCP, NETLINK_ROUTE] = [6, 0];
+const AF_UNIX = 1;
+const AF_INET = 2;
+const AF_INET6 = 10;
+const AF_NETLINK = 16;
+const SOCK_STREAM = 1;
+const SOCK_SEQPACKET = 5;
+const SOCK_TYPE_MASK = 0xf;
+const SOCK_CLOEXEC = 0o200_0000;
+const IPPROTO_TCP = 6;
+const NETLINK_ROUTE = 0;
 const MSG_FASTOPEN = 0x2000_0000;
 const SECCOMP_FILTER_FLAG_NEW_LISTENER = 8;
 const TIOCGPTPEER = 0x5441;

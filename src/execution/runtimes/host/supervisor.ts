@@ -1,12 +1,12 @@
 /**
  * The parent of a confined command. Neither Landlock nor a seccomp filter can limit a command to its own
  * sockets and terminals, so the kernel passes `listen`, `connect` and TIOCGPTPEER to this process, which
- * performs them; see seccomp_unotify(2). It never lets the kernel continue such a call, because another thread
- * could change the arguments in between.
+ * performs them; see seccomp_unotify(2). It never lets the kernel continue such a call, because another
+ * thread could change the arguments in between.
  *
  * The supervisor must be an ancestor of every process that it serves, because Yama lets only those read a
- * process's memory and descriptors. If it dies, the command is killed, and the calls of the remaining processes
- * fail.
+ * process's memory and descriptors. If it dies, the command is killed, and the calls of the remaining
+ * processes fail.
  */
 
 import { ptr } from 'bun:ffi';
@@ -27,11 +27,16 @@ const notifications = { receive: 0xc050_2100, send: 0xc018_2101, isValid: 0x4008
 const SECCOMP_IOCTL_NOTIF_ADDFD = 0x4018_2103;
 const PR_SET_PDEATHSIG = 1;
 const PR_SET_CHILD_SUBREAPER = 36;
-const [AF_UNIX, SOCK_STREAM] = [1, 1];
-const [F_SETFD, F_GETFL, F_SETFL, FD_CLOEXEC] = [2, 3, 4, 1];
+const AF_UNIX = 1;
+const SOCK_STREAM = 1;
+const F_SETFD = 2;
+const F_GETFL = 3;
+const F_SETFL = 4;
+const FD_CLOEXEC = 1;
 const O_CLOEXEC = 0o200_0000;
 const TIOCGPTPEER = 0x5441;
-const [POLLIN, POLLOUT] = [1, 4];
+const POLLIN = 1;
+const POLLOUT = 4;
 const WNOHANG = 1;
 const SIG_IGN = 1;
 /** Makes the kernel run the caller's signal handler, and then repeat the call or fail it with EINTR. */

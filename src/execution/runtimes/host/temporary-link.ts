@@ -1,6 +1,6 @@
 /**
- * Gives an attempt without a sandbox a short `$TMPDIR`, through a symbolic link to its directory. The path of a
- * Unix socket has at most 107 bytes, of which Python's multiprocessing and vLLM need 37.
+ * Gives an attempt without a sandbox a short `$TMPDIR`, through a symbolic link to its directory. The path of
+ * a Unix socket has at most 107 bytes, of which Python's multiprocessing and vLLM need 37.
  */
 
 import { randomBytes } from 'node:crypto';
