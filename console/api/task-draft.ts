@@ -3,7 +3,13 @@ import type { TaskSpec, TaskView } from '../../src/client/client.ts';
 import { isArrayId } from '../../src/lib/ids.ts';
 import { definedFields } from '../../src/lib/pick.ts';
 import { type Elements, elementFieldsOf, elementsOf } from '../model/array-form.ts';
-import { emptyForm, formOf, specOf, type TaskForm } from '../model/task-form.ts';
+import {
+  emptyForm,
+  formOf,
+  specOf,
+  type TaskForm,
+  withDefaultOutputs,
+} from '../model/task-form.ts';
 import { request, unwrapForm } from './api.ts';
 import { type InputFile, upload } from './files.ts';
 import { cancelJob, submitTask } from './tasks.ts';
@@ -63,7 +69,7 @@ const idempotencyKeys = new WeakMap<TaskDraft, string>();
 export async function submitDraft(draft: TaskDraft, original: Original | null): Promise<string> {
   const key = idempotencyKeys.get(draft) ?? crypto.randomUUID();
   idempotencyKeys.set(draft, key);
-  const parsed = unwrapForm(specOf(draft)).spec;
+  const parsed = withDefaultOutputs(unwrapForm(specOf(draft)).spec);
   const elements = unwrapForm(elementsOf(draft, original?.elements)).value;
   const inputs: InputFile[] = [...(draft.extraSpec.inputs ?? [])];
   for (const file of draft.files) inputs.push(await upload(file));

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../src/client/client.ts';
 import { elementsOf } from './array-form.ts';
-import { editedSpec, emptyForm, formOf, specOf } from './task-form.ts';
+import { editedSpec, emptyForm, formOf, specOf, withDefaultOutputs } from './task-form.ts';
 
 test('empty fields are omitted from the spec', () => {
   assert.deepEqual(specOf({ ...emptyForm, command: 'uname -a | cat' }), {
@@ -190,4 +190,14 @@ test('an edit keeps the settings of a batch that have no field', () => {
     },
   };
   assert.deepEqual(specOf(formOf(spec)), { ok: true, spec });
+});
+
+test('a task stores its changed files, unless it names outputs or is verified', () => {
+  const command = ['train'];
+  assert.deepEqual(withDefaultOutputs({ command }), { command, output_changes: true });
+  for (const spec of [
+    { command, outputs: ['model.pt'] },
+    { command, verify: 2 },
+  ])
+    assert.deepEqual(withDefaultOutputs(spec), spec);
 });

@@ -401,6 +401,12 @@ export function formOf(spec: TaskSpec): TaskForm {
   };
 }
 
+/** Makes a task without named outputs store the files that it changes, as `muster run` does. */
+export function withDefaultOutputs(spec: TaskSpec): TaskSpec {
+  // With `verify`, a differing log file would fail the task.
+  return (spec.outputs ?? spec.verify) === undefined ? { ...spec, output_changes: true } : spec;
+}
+
 /** Applies only the form's changes to a spec, so that all other fields stay exactly as they are. */
 export function editedSpec(original: TaskSpec, form: TaskForm): SpecResult {
   const before = specOf(formOf(original));

@@ -169,7 +169,7 @@ function SubmitForm({ draft, original }: DraftProps & { readonly original: Origi
           name="outputs"
           value={field('results')}
           required={false}
-          placeholder="e.g. result.csv out/*"
+          placeholder="All changed files, or e.g. result.csv out/*"
         />
         <TextField
           label="Environment variables"
