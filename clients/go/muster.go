@@ -301,8 +301,7 @@ func (j *Job) Wait() (int, error) {
 // A stdout that has been read whole counts as fetched, so the cluster may evict it.
 func (j *Job) Output(stream string) ([]byte, error) {
 	content, err := j.api.call("GET", j.path("/logs?stream="+stream), nil, "accept", "application/octet-stream")
-	// The record of a job contains a stdout of up to 8 KiB.
-	if err == nil && stream == "stdout" && len(content) > 8<<10 {
+	if err == nil && stream == "stdout" && len(content) > 0 {
 		report := map[string]any{"id": j.ID, "outputs": []int{}, "stdout_bytes": len(content)}
 		// If the report is lost, the cluster only keeps the output longer.
 		_, _ = j.api.call("POST", "/files/fetched", map[string]any{"tasks": []any{report}})

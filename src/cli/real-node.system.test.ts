@@ -301,6 +301,14 @@ test('files that only their node has are protected until they have been fetched'
   assert.equal((await muster(`rm --yes ${id}`)).code, 0);
 });
 
+test('a short stdout is protected until it has been read', async () => {
+  const id = (await runCli(command('-d', 'echo 42'), { home })).stdout.trim();
+  await muster(`tasks wait ${id}`);
+  assert.match((await muster(`rm --yes ${id}`)).stderr, /standard output.*--accept-loss/s);
+  assert.equal((await muster(`logs ${id}`)).stdout, '42\n');
+  assert.equal((await muster(`rm --yes ${id}`)).code, 0);
+});
+
 test('outputs of a detached task can be listed and fetched later', async () => {
   const cwd = join(directory, 'later');
   await mkdir(cwd);

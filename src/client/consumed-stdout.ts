@@ -1,17 +1,13 @@
 /** Reports a task's stdout as fetched when the caller has consumed all of it. */
 import type { Readable } from 'node:stream';
 import type { FetchedFiles } from '../core/tasks/api/files.ts';
-import { taskLimits } from '../domain/tasks/limits.ts';
 import type { FollowedEvent } from './follow.ts';
 
 /** If the report is lost, the cluster only keeps the stream longer, so errors are ignored. */
 type Confirm = (report: FetchedFiles) => Promise<void>;
 
-/** Returns no report for a short stream, which the task's record contains. */
 export function stdoutReports(id: string, readBytes: number): readonly FetchedFiles[] {
-  return readBytes > taskLimits.outputTailBytesMax
-    ? [{ id, outputs: [], stdout_bytes: readBytes }]
-    : [];
+  return readBytes > 0 ? [{ id, outputs: [], stdout_bytes: readBytes }] : [];
 }
 
 /** @param body It must begin at the first byte of the stream. */

@@ -163,6 +163,7 @@ async function startWorld(t: TestContext) {
       const { outcome: stored = null } = (await store.task(id)) ?? {};
       const [result] = resultsOf(stored);
       if (result === undefined) return false;
+      if (result.home === 'record') return atob(stored?.stdout?.tail_base64 ?? '') === content;
       if (!result.blob) return existsSync(onNode) && (await readFile(onNode, 'utf8')) === content;
       const blob = await blobs.get(result.blob.sha256);
       return blob !== undefined && (await text(blob.stream)) === content;
@@ -265,6 +266,18 @@ test('a removal that would lose a result needs consent, until the result is fetc
     retention.fetched.record(task);
     await removals.consent([own, node]);
   }
+});
+
+test('a short stdout keeps its task in the history, and needs consent, until it is fetched', async (t) => {
+  const world = await startWorld(t);
+  const short = () => world.run({ path: 'stdout' }, { sizeBytes: 100 });
+  const [fetched, unfetched] = [await short(), await short()];
+  world.retention.fetched.record(fetched.task);
+  const targetOf = ({ id }: TaskRecord): Target[] => [{ kind: 'task', id, name: id }];
+  await world.removals.consent(targetOf(fetched.task));
+  await assert.rejects(world.removals.consent(targetOf(unfetched.task)), { code: 'CONFLICT' });
+  for (const apply of Object.values(deletions)) await apply(world);
+  assert.deepEqual([await fetched.exists(), await unfetched.exists()], [false, true]);
 });
 
 test('a refused upload of files fails the task, and no refused result can be reused', async (t) => {

@@ -41,6 +41,8 @@ export const OutputTail = Type.Object({
   tail_base64: Type.String({ maxLength: 2 * taskLimits.outputTailBytesMax }),
   /** For a stdout that is longer than its tail: the blob that holds all of it. See results.ts. */
   sha256: Type.Optional(Sha256),
+  /** Set if the tail is a whole stdout that is a result, and not the log of a service. */
+  is_result: Type.Optional(Type.Boolean()),
   /** See log-times.ts. Absent if all output was written just before the end. */
   times_base64: Type.Optional(Type.String({ maxLength: 2 * resultMarksMax * markBytes })),
 });

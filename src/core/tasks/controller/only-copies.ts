@@ -47,7 +47,7 @@ export class OnlyCopies {
   entriesFor(tasks: readonly TaskRecord[]): readonly Write[] {
     return tasks.flatMap(({ id, state, nodeId, outcome }): Write[] => {
       if (!isTerminal(state) || nodeId === null || !outcome?.only_on_node) return [];
-      if (resultsOf(outcome).every(({ blob }) => blob)) return [];
+      if (resultsOf(outcome).every(({ home }) => home !== 'node')) return [];
       this.#nodeIds.set(id, nodeId);
       return [{ kind: 'document.put', collection, id, body: nodeId }];
     });
@@ -73,7 +73,7 @@ export class OnlyCopies {
       const page = indexed.slice(at, at + pageSize);
       const obsolete = new Set(page);
       for (const task of await store.tasksOf(page)) {
-        const onNode = (await unfetchedOf(task)).filter(({ blob }) => !blob);
+        const onNode = (await unfetchedOf(task)).filter(({ home }) => home === 'node');
         copies.push(...onNode.map((result) => ({ task, result })));
         // The commit of an indexed task's result may still be in progress.
         if (onNode.length > 0 || !isTerminal(task.state)) obsolete.delete(task.id);

@@ -18,7 +18,7 @@ export function resultDependants(
       const task = await store.task(id);
       const descriptions = (task ? await fetched.unfetchedOf(task) : [])
         // An only copy is lost already if its node has been removed.
-        .filter(({ blob }) => blob ?? onlyCopies.has(id))
+        .filter(({ home }) => home !== 'node' || onlyCopies.has(id))
         .map((result) => `${result.name}; ${advice(result, id)}`);
       return dependantsOf('loses', 'output', descriptions);
     },

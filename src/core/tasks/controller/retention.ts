@@ -125,6 +125,17 @@ export interface RetentionDeps {
   refreshNeededFiles?(): Promise<void>;
 }
 
+/** A task with results. */
+interface Holder {
+  readonly id: string;
+  readonly owner: string;
+  readonly work: string;
+  /** The blobs of its unfetched results. */
+  readonly hashes: readonly string[];
+  /** Whether its record contains an unfetched result. */
+  readonly isInRecord: boolean;
+}
+
 /** What has unfetched outputs. Nothing is known about the work that has ended since `scannedAt`. */
 interface Holders {
   readonly scannedAt: number;
@@ -223,13 +234,16 @@ export class Retention {
     // An admin's `prune` can delete an unfetched output.
     const stored = new Set(files.map(({ sha256 }) => sha256));
     const holders = found.holders.filter(
-      ({ id, hashes }) => hashes.some((it) => stored.has(it)) || this.#deps.hasOnlyCopy?.(id),
+      ({ id, hashes, isInRecord }) =>
+        isInRecord || hashes.some((it) => stored.has(it)) || this.#deps.hasOnlyCopy?.(id),
     );
     this.#holders = {
       scannedAt,
       taskIds: holders.map(({ id }) => id),
       works: new Set(holders.map(({ work }) => work)),
-      largest: largestHoldings(found.holdings.filter(({ sha256 }) => stored.has(sha256))),
+      largest: largestHoldings(
+        found.holdings.filter(({ sha256 }) => !sha256 || stored.has(sha256)),
+      ),
       pausedOwners: ownersAtHistoryLimit(
         holders.map(({ owner }) => owner),
         taskLimits.finishedTasksMax,
@@ -380,8 +394,8 @@ export class Retention {
     /** The end of the newest task for which this file is a fetched output, or one of `itemFilesOf`. */
     const spentAt = new Map<string, number>();
     const removed = new Set(records?.keys());
-    const holders: { id: string; owner: string; work: string; hashes: readonly string[] }[] = [];
-    const holdings: (Holding & { readonly sha256: string })[] = [];
+    const holders: Holder[] = [];
+    const holdings: (Holding & { readonly sha256?: string })[] = [];
     /** The latest generation of each element that has been retried. */
     const generations = new Map<string, number>();
     for await (const task of this.#tasks()) {
@@ -402,7 +416,12 @@ export class Retention {
       const positions = new Set(records.get(id));
       const expires = group?.kind === 'schedule';
       const hashes: string[] = [];
-      for (const { position, kind, blob } of results) {
+      let isInRecord = false;
+      for (const { position, kind, home, blob } of results) {
+        if (home === 'record' && !positions.has(position) && !expires) {
+          isInRecord = true;
+          holdings.push({ work, owner, kind, bytes: outcome?.stdout?.size_bytes ?? 0 });
+        }
         if (blob === undefined) continue;
         if (!positions.has(position)) {
           hashes.push(blob.sha256);
@@ -411,7 +430,7 @@ export class Retention {
       }
       for (const sha256 of hashes)
         if (!expires || !unfetched.has(sha256)) unfetched.set(sha256, { owner, work, expires });
-      if (results.length > 0 && !expires) holders.push({ id, owner, work, hashes });
+      if (results.length > 0 && !expires) holders.push({ id, owner, work, hashes, isInRecord });
     }
     for (const sha256 of this.#deps.checkpoints.referencedFiles()) {
       referenced.set(sha256, 'output');

@@ -38,7 +38,7 @@ const gateReason = waitingForSpace;
 const pauses = {
   disk: ["the controller's disk has no space for more outputs", 'free some space'],
   quota: ["more outputs would exceed the owner's storage quota", 'raise files.account_max'],
-  history: ['the history is full of tasks with unfetched outputs', 'fetch or remove earlier ones'],
+  history: ['the history is full of tasks with unfetched results', 'fetch or remove earlier ones'],
 } as const;
 
 const itemBytesOf = ({ outputBytes = 0, done }: ArrayProgress) => slack * (outputBytes / done);
@@ -113,7 +113,7 @@ export class OutputThrottle {
 
   #pauseReason({ id, owner }: ArrayRecord, limit: keyof typeof pauses): string {
     const [cause, remedy] = pauses[limit];
-    const advice = limit === 'history' ? undefined : this.#storage?.adviceFor?.(owner, limit);
+    const advice = this.#storage?.adviceFor?.(owner, limit === 'disk' ? limit : 'quota');
     return advice === undefined
       ? `paused: ${cause}; ${remedy}, or run: muster fetch ${id} --follow`
       : `paused: ${cause}; ${remedy}; ${advice}`;
@@ -128,10 +128,13 @@ export class OutputThrottle {
   }
 
   #slotsOf(array: ArrayRecord, progress: ArrayProgress) {
-    const { outputBytes = 0, done, failed, cancelled } = progress;
+    const { outputBytes, done, failed, cancelled } = progress;
     const unlimited = { slots: Number.POSITIVE_INFINITY, limit: null };
-    if (outputBytes === 0 || done === 0 || array.spec.nodes !== undefined) return unlimited;
+    if (outputBytes === undefined || done === 0 || array.spec.nodes !== undefined) return unlimited;
     const room = this.#storage?.roomFor(array);
+    // A short stdout needs room only in the history.
+    if (outputBytes === 0)
+      return room?.limit === 'history' ? { slots: 0, limit: room.limit } : unlimited;
     const fitting = room ? room.bytes / itemBytesOf(progress) : Number.POSITIVE_INFINITY;
     if (!room || fitting >= array.count - done - failed - cancelled) return unlimited;
     return { slots: fitting < 1 ? 0 : Math.ceil(fitting * concurrentFraction), limit: room.limit };

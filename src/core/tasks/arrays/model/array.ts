@@ -89,7 +89,7 @@ export interface ArrayProgress {
   readonly endedAt: number | null;
   /** The total time between an end of the array and the retry that followed. Absent before a retry. */
   readonly pausedMs?: number;
-  /** The approximate size of the outputs of the `done` elements. Absent if they have none. */
+  /** The approximate size of the outputs of the `done` elements. Absent if they have no results. */
   readonly outputBytes?: number;
   /**
    * The results on the first `talliedNodesMax` nodes, over all retries. Absent unless nodes share the
@@ -408,7 +408,8 @@ export class ArrayTurn {
         resultBlobsOf(outcome ?? null).map((file) => [file.sha256, file.size_bytes]),
       );
       const outputBytes = sizes.values().reduce((sum, it) => sum + it, counted.outputBytes ?? 0);
-      this.progress = { ...counted, done: done + 1, ...(outputBytes > 0 && { outputBytes }) };
+      const hasResults = outputBytes > 0 || outcome?.stdout?.is_result;
+      this.progress = { ...counted, done: done + 1, ...(hasResults && { outputBytes }) };
     } else {
       this.#markUnfinished(position);
       const isCancelled = state === 'cancelled';

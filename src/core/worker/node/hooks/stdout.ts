@@ -1,6 +1,7 @@
 /** Stores a task's stdout like an output file, unless its result contains all of it. */
 import { buffer } from 'node:stream/consumers';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import type { OutputTail } from '../../../../domain/tasks/outcome.ts';
 import { isWholeTail } from '../../../../domain/tasks/results.ts';
 import { toMusterError } from '../../../../lib/errors.ts';
 import type { ControllerFiles } from '../../../../platform/link/ports.ts';
@@ -24,7 +25,12 @@ export function stdoutHook(deps: Deps): AttemptHook {
       // A function worker returns its results over its own connection.
       const isServer = spec.lifetime === 'service' || spec.env?.['MUSTER_PROGRAM'] !== undefined;
       const isLog = isServer || spec.terminal || isNodeJob;
-      if (isLog || exit.interrupted || stdout === undefined || isWholeTail(stdout)) return report;
+      if (isLog || exit.interrupted || !stdout?.size_bytes) return report;
+      const marked = (home: Partial<OutputTail>) => ({
+        ...report,
+        outcome: { ...report.outcome, stdout: { ...stdout, ...home } },
+      });
+      if (isWholeTail(stdout)) return marked({ is_result: true });
       const read = async () =>
         (await deps.readLog(directory, 'stdout', { offsetBytes: 0, ended: null })).body;
       const upload = async () =>
@@ -34,7 +40,7 @@ export function stdoutHook(deps: Deps): AttemptHook {
       try {
         // A reader may have consumed the stream already, so its end must not wait for the controller's disk.
         const sha256 = await uploadWithRetry(deps, attempt, upload, { waitsForSpace: false });
-        return { ...report, outcome: { ...report.outcome, stdout: { ...stdout, sha256 } } };
+        return marked({ sha256 });
       } catch (error) {
         const problem = toMusterError(error).message;
         deps.log.warn('stdout could not be stored, and stays on this node', { taskId, problem });
