@@ -415,6 +415,7 @@ class _Body:
         self._response, self._convert = response, convert
         #: Whether the server has applied the request's ``Range`` header.
         self.is_partial = response.status == 206
+        self.header = response.getheader
 
     def read(self, size: int) -> bytes:
         chunk = self._guarded(self._response.read, size)

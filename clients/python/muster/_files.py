@@ -93,17 +93,30 @@ class _Entry(NamedTuple):
     is_unchanged: bool = False
 
 
-def download(api: Api, task: Mapping[str, Any], patterns: Sequence[str], directory: Path) -> list[Path]:
+def download(
+    api: Api, task: Mapping[str, Any], patterns: Sequence[str], directory: Path, takes_all: bool = False
+) -> list[Path]:
     """Saves the outputs that the patterns select, so that a node cannot write other files. Returns their paths.
 
-    The pattern ``.`` selects the files that the task has changed. If a result is not in place afterwards, this
-    function raises CONFLICT.
+    The pattern ``.`` selects the files that the task has changed. ``takes_all`` adds those that only its node has.
+    If a result is not in place afterwards, this function raises CONFLICT.
     """
     if omitted := task.get("output_metadata", {}).get("omitted"):
         warnings.warn(f"omitted from the outputs of task {task['id']}: {omitted}", stacklevel=3)
-    delivery = _Delivery(task, patterns, directory)
-    saved = delivery.save(_outputs(api, task, delivery.is_wanted, directory))
-    _confirm(api, task["id"], delivery.whole_outputs())
+    is_on_node = task.get("only_on_node", {}).get("files", False)
+    lacks_changes = is_on_node and "problem" in task.get("changed_files", {}) and not all(map(_names_files, patterns))
+    takes_retained = is_on_node and (takes_all or (lacks_changes and not task.get("is_untrusted")))
+    delivery = _Delivery(task, patterns, directory, takes_retained)
+    entries = _outputs(api, task, delivery.is_wanted, directory)
+    if takes_retained:
+        stored = {unescape(it["path"]) for it in task["outputs"]}
+        results = (it for it in _retained(api, task, directory) if delivery.is_result(it.path))
+        entries = itertools.chain(entries, (it for it in results if it.path not in stored))
+    saved = delivery.save(entries)
+    _confirm(api, task["id"], delivery.whole_outputs(), has_retained=takes_retained and not delivery.failures)
+    if lacks_changes and not takes_retained:
+        message = "the files of a task on an untrusted node were not saved"
+        raise MusterError("CONFLICT", message, None, "name them in `outputs`, or pass all_files=True")
     for top in sorted(delivery.local.kept_in):
         warnings.warn(f"replaced or removed local files; the earlier content is in {top}", stacklevel=3)
     for notice in delivery.notices[:1]:
@@ -113,23 +126,32 @@ def download(api: Api, task: Mapping[str, Any], patterns: Sequence[str], directo
     return saved
 
 
+def _names_files(pattern: str) -> bool:
+    """False for ``.``, which stands for the files that the task has changed."""
+    return bool(PurePosixPath(pattern).parts)
+
+
 class _Delivery:
     """Merges the changes of one task into a directory."""
 
-    def __init__(self, task: Mapping[str, Any], patterns: Sequence[str], directory: Path) -> None:
+    def __init__(self, task: Mapping[str, Any], patterns: Sequence[str], directory: Path, takes_all: bool) -> None:
         self.local = LocalDirectory(directory, task["id"])
         #: Descriptions of the changes that were not applied.
         self.failures: list[str] = []
         self.notices: list[str] = []
         self._changes = TaskChanges(self.local, task)
-        self._named = [pattern for pattern in patterns if PurePosixPath(pattern).parts]
-        self._takes_changes = len(self._named) < len(patterns) and not task.get("is_untrusted")
+        self._named = list(filter(_names_files, patterns))
+        self._is_untrusted = bool(task.get("is_untrusted"))
+        self._takes_changes = takes_all or (len(self._named) < len(patterns) and not self._is_untrusted)
         self._follows_links = self.local.is_current and not task.get("is_untrusted") and task.get("is_owner", True)
         self._seen: set[int | None] = set()
         self._partial: set[int | None] = {None}
 
     def is_wanted(self, path: str) -> bool:
         return self._takes_changes or _matches(self._named, path)
+
+    def is_result(self, path: str) -> bool:
+        return self._is_selected(path) or path in self._changes.originals
 
     def whole_outputs(self) -> list[int]:
         return sorted(at for at in self._seen - self._partial if at is not None)
@@ -187,6 +209,8 @@ class _Delivery:
         if not (is_hidden or is_named):
             kind = {"is_directory": is_directory, "is_link": entry.link is not None}
             refusal = self.local.refusal(path, **kind, follows_links=self._follows_links, is_sent=is_sent)
+            if self._is_untrusted and not is_directory and os.path.lexists(self.local.root / path):
+                refusal = "it exists already"
         if refusal is not None and not is_directory:
             self._withhold(path, refusal, is_failure=not is_hidden)
         return refusal is None
@@ -196,6 +220,8 @@ class _Delivery:
         for path, original in sorted(self._changes.originals.items(), reverse=True):
             is_outside = {"", ".", ".."}.intersection(path.split("/"))
             if original.fate != fate or is_outside or is_machine_local(path) or not self.is_wanted(path):
+                continue
+            if self._is_untrusted and not _matches(self._named, path):
                 continue
             verdict, reason, _ = self._changes.decide(path, None, is_named=False)
             # The entry that has displaced the original is in place after an earlier download.
@@ -272,16 +298,17 @@ class _Delivery:
             self._withhold(path, reason, is_failure=verdict == "conflict")
 
 
-def _confirm(api: Api, task_id: str, positions: list[int]) -> None:
+def _confirm(api: Api, task_id: str, positions: list[int], *, has_retained: bool = False) -> None:
     """Reports outputs as fetched. If the report is lost, the cluster only keeps them longer."""
-    if positions:
+    if positions or has_retained:
+        report = {"id": task_id, "outputs": positions, **({"retained_files": True} if has_retained else {})}
         with contextlib.suppress(MusterError):
-            api.json("POST", "/files/fetched", {"tasks": [{"id": task_id, "outputs": positions}]})
+            api.json("POST", "/files/fetched", {"tasks": [report]})
 
 
 def confirm_stdout(api: Api, task_id: str, read_bytes: int) -> None:
-    """Reports how much of stdout has been read. The record of a task contains the first 8 KiB anyway."""
-    if read_bytes > 8 << 10:
+    """Reports how much of stdout has been read."""
+    if read_bytes > 0:
         with contextlib.suppress(MusterError):
             api.json("POST", "/files/fetched", {"tasks": [{"id": task_id, "outputs": [], "stdout_bytes": read_bytes}]})
 
@@ -353,18 +380,40 @@ def _outputs(
                 yield _Entry(path, time_ms, output.get("mode", 0o644), file, None, at, bool(unchanged >> at & 1))
                 continue
             # A task with many outputs stores them in one archive.
-            with tarfile.open(fileobj=file, mode="r:") as archive:
-                member_times = _unpack_times(metadata.get("packed_times"))
-                for position, member in enumerate(archive):
-                    time_ms = next(member_times, None)
-                    # Nodes never write sparse members, whose size the archive does not bound.
-                    if member.issparse():
-                        raise MusterError("INTERNAL", f"the archive {path} is damaged", "it contains a sparse file")
-                    content = archive.extractfile(member) if member.type == tarfile.REGTYPE else None
-                    if content is not None or member.isdir() or member.issym():
-                        link = member.linkname if member.issym() else None
-                        is_unchanged = bool(unchanged >> position & 1)
-                        yield _Entry(member.name, time_ms, member.mode, content, link, at, is_unchanged)
+            member_times = dict(enumerate(_unpack_times(metadata.get("packed_times"))))
+            for position, entry in _members(file, path):
+                is_unchanged = bool(unchanged >> position & 1)
+                yield entry._replace(time_ms=member_times.get(position), output=at, is_unchanged=is_unchanged)
+
+
+def _retained(api: Api, task: Mapping[str, Any], scratch: Path) -> Iterator[_Entry]:
+    """Yields the files that the task's node retains."""
+    route = f"/tasks/{segment(task['id'])}/retained-files/*"
+    with tempfile.TemporaryFile(dir=scratch) as file:
+        try:
+            with api.open(route, {"archive": True}) as response:
+                if unreadable := response.header("muster-unreadable"):
+                    raise MusterError("CONFLICT", "some of the task's files could not be downloaded", unreadable)
+                while chunk := response.read(_CHUNK_BYTES):
+                    file.write(chunk)
+        except MusterError as error:
+            suggestion = f"the files are on the task's node: muster fetch {task['id']} --all"
+            raise MusterError(error.code, error.message, error.details, suggestion) from error
+        file.seek(0)
+        yield from (entry for _, entry in _members(file, "from the node"))
+
+
+def _members(file: IO[bytes], name: str) -> Iterator[tuple[int, _Entry]]:
+    """Yields the files, directories and symbolic links of an archive, each with its position."""
+    with tarfile.open(fileobj=file, mode="r:") as archive:
+        for position, member in enumerate(archive):
+            # Nodes never write sparse members, whose size the archive does not bound.
+            if member.issparse():
+                raise MusterError("INTERNAL", f"the archive {name} is damaged", "it contains a sparse file")
+            content = archive.extractfile(member) if member.type == tarfile.REGTYPE else None
+            if content is not None or member.isdir() or member.issym():
+                link = member.linkname if member.issym() else None
+                yield position, _Entry(member.name, int(member.mtime) * 1000 or None, member.mode, content, link)
 
 
 def _receive_more(api: Api, route: str, file: IO[bytes], size_bytes: int) -> bool:

@@ -156,17 +156,20 @@ class Task:
         """Waits for the task to end, and returns the content of one output file, which then counts as fetched."""
         return _files.read(self._api, self._ended(), path)
 
-    def download(self, directory: LocalPath = ".", patterns: Optional[Sequence[str]] = None) -> list[Path]:
+    def download(
+        self, directory: LocalPath = ".", patterns: Optional[Sequence[str]] = None, *, all_files: bool = False
+    ) -> list[Path]:
         """Waits for the task to end, saves its output files in ``directory``, and returns their paths.
 
-        ``patterns`` selects among the outputs. A file that is replaced is kept in ``.muster/replaced``. Raises
-        MusterError if the task succeeded without producing a requested output, after saving the others.
+        ``patterns`` selects among the outputs, and ``all_files`` adds the results that only the task's node has. A file
+        that is replaced is kept in ``.muster/replaced``. Raises MusterError if the task succeeded without producing a
+        requested output, after saving the others.
         """
         task = self._ended()
         declared = [*task["spec"].get("outputs", []), *(["."] if task["spec"].get("output_changes") else [])]
         wanted = declared if patterns is None else list_of("patterns", patterns)
-        saved = _files.download(self._api, task, wanted, Path(directory))
-        if task["outputs_missing"] and patterns is None:
+        saved = _files.download(self._api, task, wanted, Path(directory), all_files)
+        if task["outputs_missing"] and patterns is None and not all_files:
             # The reason includes the command that fetches the files from the node.
             raise MusterError("NOT_FOUND", f"outputs of task {self.id} are missing", self.reason)
         return saved

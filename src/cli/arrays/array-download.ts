@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import type { Delivered } from '../../client/delivery/delivery.ts';
 import { hashIn } from '../../client/delivery/file-states.ts';
+import { untrustedChangesError } from '../../client/delivery/retained-files.ts';
 import {
   expectedOutputs,
   normalizeGlob,
@@ -15,6 +16,7 @@ import type { MusterClient } from '../../client/muster-client.ts';
 import { ReadAhead } from '../../client/read-ahead.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
+import { hasChangesOnNode } from '../../domain/tasks/results.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
@@ -127,9 +129,14 @@ export class ArrayDownload {
   async add(result: JobArrayResultView, array: JobArrayView, signal?: AbortSignal): Promise<void> {
     const { task, values } = result;
     const index = task.index ?? 0;
-    const hasRetained = Boolean(task.undeclared_files?.examples.length) || task.outputs_missing;
-    const takesRetained = this.#options.all === true && hasRetained;
-    const hasFiles = task.output_metadata !== undefined || task.outputs.length > 0 || takesRetained;
+    const isOnNode = hasChangesOnNode(task);
+    const hasRetained =
+      Boolean(task.undeclared_files?.examples.length) || task.outputs_missing || isOnNode;
+    // The download of the stored outputs includes such changes.
+    const isIncluded = isOnNode && this.#selectionOf(result).takesChanges === true;
+    const takesRetained = this.#options.all === true && hasRetained && !isIncluded;
+    const hasFiles =
+      task.output_metadata !== undefined || task.outputs.length > 0 || takesRetained || isIncluded;
     if (hasFiles) await this.#claimSkipped();
     if (hasFiles && values) this.#values.set(index, values);
     const place = { index, subdirectory: subdirectoryOf(task, array), signal };
@@ -246,7 +253,7 @@ export class ArrayDownload {
       const ahead = await this.#ahead.take(`${task.id} ${path}`);
       return ahead ?? (await this.#downloads.open(task, path));
     };
-    return await this.#downloads
+    const delivered = await this.#downloads
       .outputs(task, {
         ...place,
         selection,
@@ -259,6 +266,11 @@ export class ArrayDownload {
         this.#hasExpired ||= error instanceof MusterError && error.code === 'NOT_FOUND';
         throw error;
       });
+    const { patterns, all } = this.#options;
+    const wanted = patterns.length > 0 ? patterns : (result.declared_outputs ?? []);
+    const refusal = all ? undefined : untrustedChangesError(task, wanted, task.array ?? task.id);
+    if (refusal) throw refusal;
+    return delivered;
   }
 
   /** A new result can clash with that of a skipped item. */

@@ -6,6 +6,7 @@ import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { checkpointText } from '../../core/tasks/checkpoints/model/checkpoint-text.ts';
 import { outputPatternsOf } from '../../domain/tasks/changed-files.ts';
 import { entriesOf } from '../../domain/tasks/file-tree.ts';
+import { hasChangesOnNode } from '../../domain/tasks/results.ts';
 import type { OutputFile } from '../../domain/tasks/spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -146,6 +147,7 @@ export async function fetchFromTask(
     for (const glob of missing) await cli.note(`muster: no file matches ${printable(glob)} yet`);
     return;
   }
+  if (selection.takesChanges && hasChangesOnNode(task) && !task.outputs_missing) return;
   const isPacked = files.some((file) => file.packed_files !== undefined);
   const fetched = new Set([...files, ...saved, ...delivered.files].map(({ path }) => path));
   const except = (path: string) => fetched.has(path) || (isPacked && matchesPatterns(globs, path));
@@ -156,6 +158,8 @@ export async function fetchFromTask(
   if ((unmatched.length === 0 || isEnough) && count > 0) {
     const notice = undeclaredNotice(task);
     if (notice) await cli.note(notice);
+    downloads.hasFailures ||=
+      patterns.length === 0 && hasChangesOnNode(task) && task.is_untrusted === true;
     return;
   }
   if (!hasRetainedFiles(task)) throw noSuchOutput(task, unmatched);

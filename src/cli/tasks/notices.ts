@@ -3,6 +3,7 @@
 import { constants } from 'node:os';
 import type { StateEventView } from '../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import { hasChangesOnNode } from '../../domain/tasks/results.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import type { MusterError } from '../../lib/errors.ts';
@@ -51,15 +52,17 @@ export function endNotice(task: TaskView): string | undefined {
  * @param id What to fetch: the task, or its job array.
  */
 export function undeclaredNotice(task: TaskView, id = task.id): string | undefined {
+  // A download includes the changes on a trusted node.
+  if (hasChangesOnNode(task) && !task.is_untrusted) return undefined;
   const { count = 0, examples = [] } = task.undeclared_files ?? {};
   const problem = task.changed_files?.problem;
   const cause = problem === undefined ? '' : `, because ${printable(problem)}`;
   if (problem !== undefined && count === 0 && task.is_untrusted !== true)
     return `muster: the files that the command wrote were not stored${cause}, and the node has no space to retain them`;
-  if (examples.length === 0) return undefined;
+  if (examples.length === 0 && !hasChangesOnNode(task)) return undefined;
   const names = printable(examples.join(', ')) + (count > examples.length ? ' …' : '');
   const period = task.only_on_node?.files ? 'until you fetch them' : 'for up to a day';
-  return `muster: files that are not in --output stay on the node ${period} (${names})${cause}; download them with: ${commandName()} fetch ${id} --all`;
+  return `muster: files that are not in --output stay on the node ${period}${names && ` (${names})`}${cause}; download them with: ${commandName()} fetch ${id} --all`;
 }
 
 /** Explains why a running task is waiting again. Returns undefined for any other change of state. */

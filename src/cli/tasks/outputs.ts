@@ -8,11 +8,11 @@ import type {
   DeliveryOptions,
   Withheld,
 } from '../../client/delivery/delivery.ts';
-import type { Selection } from '../../client/delivery/selection.ts';
 import type { SavedFile } from '../../client/files.ts';
 import type { Download, MusterClient } from '../../client/muster-client.ts';
 import { handoverBytesMin } from '../../core/task-files/model/handover.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import { hasChangesOnNode } from '../../domain/tasks/results.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
@@ -104,8 +104,8 @@ export class Downloads {
     const { outputs, output_metadata: metadata = {} } = task;
     if (metadata.omitted)
       await this.#cli.note(`muster: omitted from the outputs: ${printable(metadata.omitted)}`);
-    if (outputs.length === 0 && !(metadata.directories ?? metadata.links ?? metadata.originals))
-      return nothing;
+    const hasLayout = Boolean(metadata.directories ?? metadata.links ?? metadata.originals);
+    if (outputs.length === 0 && !hasLayout && !hasChangesOnNode(task)) return nothing;
     const { expectedOutputs } = await import('../../client/delivery/selection.ts');
     const { ReadAhead } = await import('../../client/read-ahead.ts');
     using ahead = new ReadAhead(
@@ -116,8 +116,9 @@ export class Downloads {
       })),
     );
     const read = async (path: string) => (await ahead.take(path)) ?? (await this.open(task, path));
-    const delivered = await this.#transfer(outputs, { read, ...options }, (delivery, all) =>
-      delivery.saveTask(task, all),
+    const readRetained = () => this.#openRetained(task.id);
+    const delivered = await this.#transfer(outputs, options.signal, (delivery, progress) =>
+      delivery.saveTask(task, { read, readRetained, ...options, ...progress }),
     ).catch(this.#withFetchHint);
     this.#note(delivered.withheld);
     return delivered;
@@ -134,9 +135,9 @@ export class Downloads {
 
   /** Like `outputs`, for the files of a checkpoint. */
   async files(files: readonly SavedFile[], options: DeliveryOptions): Promise<void> {
-    await this.#transfer(files, options, (delivery, all) => delivery.save(files, all)).catch(
-      this.#withFetchHint,
-    );
+    await this.#transfer(files, options.signal, (delivery, progress) =>
+      delivery.save(files, { ...options, ...progress }),
+    ).catch(this.#withFetchHint);
   }
 
   /**
@@ -149,42 +150,27 @@ export class Downloads {
     glob: string | null,
     options: Omit<Options, 'selection'> = {},
   ): Promise<Delivered> {
-    const selection: Selection =
-      glob === null
-        ? // The controller marks only the result of an untrusted node, so a running task has no mark.
-          {
-            patterns: [],
-            takesChanges: task.ended_at !== null && !task.is_untrusted,
-            takesNew: true,
-          }
-        : { patterns: [glob] };
-    const archive = await this.#client.readRetainedFiles(task.id, glob ?? '*');
-    const { 'muster-omitted': omitted, 'muster-unreadable': unreadable } = archive.headers;
-    const sizeBytes = Number(archive.headers['content-length']);
-    const files = [{ path: glob ?? '*', size_bytes: sizeBytes, packed_files: 1 }];
-    const read = async () => archive;
-    const delivered = await this.#transfer(
-      files,
-      { ...options, selection, read },
-      (delivery, all) => delivery.save(files, all),
+    const archive = await this.#openRetained(task.id, glob ?? '*');
+    const delivered = await this.#transfer([archive.file], options.signal, (delivery, progress) =>
+      delivery.saveRetained(task, archive, { ...options, ...progress, glob }),
     );
-    if (omitted)
-      await this.#cli.note(`muster: omitted from the download: ${printable(String(omitted))}`);
-    if (unreadable)
-      throw new MusterError('CONFLICT', 'some of the task’s files could not be downloaded', {
-        details: printable(String(unreadable)),
-      });
     const skipped = delivered.withheld.filter(({ isFailure }) => isFailure);
     this.#note(
       delivered.withheld.filter((it) => !it.isFailure && !it.path.includes('__pycache__/')),
     );
-    const isWhole = glob === null && skipped.length === 0 && delivered.skippedLinks.length === 0;
-    if (isWhole && task.only_on_node?.files) (await this.delivery()).savedRetained(task.id);
     if (skipped.length === 0) return delivered;
     throw new MusterError('CONFLICT', 'skipped files that already exist', {
       details: namesOf(skipped, skipped.length),
       suggestion: 'name them to replace them, or choose another directory with --into',
     });
+  }
+
+  async #openRetained(id: string, glob?: string) {
+    const { openRetained } = await import('../../client/delivery/retained-files.ts');
+    const archive = await openRetained(this.#client, id, glob);
+    if (archive.omitted)
+      await this.#cli.note(`muster: omitted from the download: ${archive.omitted}`);
+    return archive;
   }
 
   /** See `Delivery.confirm`. Resolves with false after a conflict. */
@@ -223,15 +209,17 @@ export class Downloads {
 
   async #transfer(
     files: readonly Pick<SavedFile, 'size_bytes'>[],
-    options: DeliveryOptions,
-    save: (delivery: Delivery, options: DeliveryOptions) => Promise<Delivered>,
+    signal: AbortSignal | undefined,
+    save: (
+      delivery: Delivery,
+      progress: Pick<DeliveryOptions, 'signal' | 'onBytes'>,
+    ) => Promise<Delivered>,
   ): Promise<Delivered> {
     const cli = this.#cli;
     const delivery = await this.delivery();
     const totalBytes = files.reduce((sum, file) => sum + file.size_bytes, 0);
     const bar = showTransfer(cli, 'downloading', totalBytes);
-    const run = (signal: AbortSignal) => save(delivery, { ...options, signal, onBytes: bar.add });
-    const { signal } = options;
+    const run = (stop: AbortSignal) => save(delivery, { signal: stop, onBytes: bar.add });
     let delivered: Delivered;
     try {
       delivered = await (signal ? run(signal) : withInterruptCleanup(cli.remoteCaller, run));
@@ -247,6 +235,8 @@ export class Downloads {
   readonly #withFetchHint = (error: unknown): never => {
     if (error instanceof OutputClosed) throw error;
     const { code, suggestion } = toMusterError(error);
+    // The error for the files on a node has its own command.
+    if (suggestion?.endsWith(' --all')) throw error;
     const hints =
       code === 'NOT_FOUND'
         ? [`recreate the files with: ${commandName()} tasks retry ${this.#id}`]

@@ -23,7 +23,7 @@ async function deliver(delivery: Delivery, index: number, files: Tree, task = {}
   const read = async (path: string) => Readable.from([Buffer.from(files[path] ?? '')]);
   return await delivery.saveTask(
     { id: 'a', outputs },
-    { selection: selectionOf(task, ['.']), read, index },
+    { selection: selectionOf(task, ['.']), read, index, readRetained: () => assert.fail() },
   );
 }
 

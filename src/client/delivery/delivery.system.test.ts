@@ -304,11 +304,27 @@ test('a command without results leaves nothing in the directory', async () => {
   assert.deepEqual(fs.readdirSync(directory).toSorted(), ['a', 'b']);
 });
 
-test('too many by-products stay on the node, and do not fail the task', async () => {
-  const directory = project();
-  const { stderr } = await succeed(directory, 'run', 'sh', '-c', 'seq 10001 | xargs touch');
-  assert.match(stderr, /stay on the node .* because there are more than 10000 files; .* --all/);
-  assert.deepEqual(fs.readdirSync(directory), []);
+test('changes that are too many to store arrive from the node, and then count as fetched', async () => {
+  const script = 'echo new >sent; echo 1 >.cache; mkdir d; cd d; seq 10001 | xargs touch';
+  for (const [name, deliver] of Object.entries(interfaces).filter(([it]) => it !== 'fetch')) {
+    const directory = project({ sent: 'old' });
+    const flags = `--input sent --name many-${name.toLowerCase()}`;
+    const { code, stderr } = await deliver({ before: {}, after: {}, flags, script }, directory, {});
+    assert.equal(code, 0, `${name}: ${stderr}`);
+    assert.equal(fs.readdirSync(join(directory, 'd')).length, 10_001, name);
+    assert.equal(fs.readFileSync(join(directory, 'sent'), 'utf8'), 'new\n', name);
+    assert.ok(!fs.existsSync(join(directory, '.cache')), name);
+    await succeed(directory, 'rm', '--yes', `many-${name.toLowerCase()}`);
+  }
+});
+
+test('a change from the node does not replace a file that has been edited since', async () => {
+  const script = 'echo new >sent; mkdir d; cd d; seq 10001 | xargs touch';
+  const one = { before: {}, after: {}, flags: '--input sent', script, edits: { sent: 'edited' } };
+  const directory = project({ sent: 'old' });
+  assert.equal((await interfaces['fetch']?.(one, directory, {}))?.code, 1);
+  assert.equal(fs.readFileSync(join(directory, 'sent'), 'utf8'), 'edited');
+  assert.deepEqual(keptIn(directory, 'set-aside'), ['new\n']);
 });
 
 test('with --discard-changes, files come back with the printed command, and Muster’s own are not sent', async () => {

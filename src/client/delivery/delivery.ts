@@ -5,6 +5,7 @@ import { rmSync } from 'node:fs';
 import { dirname, join } from 'node:path/posix';
 import { Readable } from 'node:stream';
 import type { FetchedFiles } from '../../core/tasks/api/files.ts';
+import { resultsMax } from '../../core/tasks/arrays/limits.ts';
 import { isByProduct, isMachineLocal, isProtected } from '../../domain/tasks/changed-files.ts';
 import {
   entriesOf,
@@ -13,10 +14,11 @@ import {
   unchangedTest,
 } from '../../domain/tasks/file-tree.ts';
 import { directoryFingerprint, fingerprintOf } from '../../domain/tasks/originals.ts';
+import { fetchCommand, hasChangesOnNode } from '../../domain/tasks/results.ts';
 import { isRelativePath } from '../../domain/tasks/spec.ts';
 import { localPath } from '../../lib/byte-names.ts';
 import { counted } from '../../lib/counted-names.ts';
-import { toMusterError } from '../../lib/errors.ts';
+import { reworded, toMusterError } from '../../lib/errors.ts';
 import { matchesPatterns } from '../../lib/glob.ts';
 import {
   directoryFor,
@@ -35,6 +37,7 @@ import { Clashes } from './clashes.ts';
 import { DeliveredFiles } from './delivered-files.ts';
 import { LocalDirectory } from './local-directory.ts';
 import { merge } from './merge.ts';
+import type { RetainedArchive } from './retained-files.ts';
 import { type Selection, selectOutputs } from './selection.ts';
 import { type EndedTask, TaskChanges } from './task-changes.ts';
 
@@ -58,6 +61,11 @@ export interface DeliveryOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+interface TaskOptions extends DeliveryOptions {
+  /** Requests all files that the task's node retains. */
+  readonly readRetained: () => Promise<RetainedArchive>;
+}
+
 /** A change that was not applied, although the selection covers it. */
 export interface Withheld {
   readonly path: string;
@@ -79,7 +87,7 @@ export interface Delivered {
   readonly withheld: Withheld[];
   /** Describes the symbolic links that were not created. */
   readonly skippedLinks: string[];
-  /** A NOT_FOUND error for each output that neither the cluster nor the directory has. */
+  /** An error for each result that the directory lacks and that the cluster could not send. */
   readonly missing: unknown[];
 }
 
@@ -141,7 +149,7 @@ export class Delivery {
   }
 
   /** Merges the changes of a task into the directory. Call `confirm` afterwards. */
-  async saveTask(task: EndedTask, options: DeliveryOptions): Promise<Delivered> {
+  async saveTask(task: EndedTask, options: TaskOptions): Promise<Delivered> {
     const { id, outputs, output_metadata: metadata } = task;
     const delivered = nothingDelivered();
     const transfer: Transfer = {
@@ -162,6 +170,8 @@ export class Delivery {
       position === undefined ? unchanged.has(path) : isMarked(position),
     );
     const isMissing = delivered.missing.length > 0;
+    if (hasChangesOnNode(task) && options.selection.takesChanges)
+      await this.#saveChangesOnNode(task, options, transfer);
     // A removal may be half of a rename.
     if (!isMissing && !delivered.withheld.some(({ isFailure }) => isFailure))
       await this.#remove('removed', transfer);
@@ -182,13 +192,60 @@ export class Delivery {
     return delivered;
   }
 
-  /** Records that all files which the task's node retains have been saved. `confirm` reports that. */
-  savedRetained(id: string): void {
-    this.#unconfirmed.push({ id, outputs: [], retained_files: true });
+  /** A failure is added to `missing`, so that the stored outputs are still confirmed. */
+  async #saveChangesOnNode(task: EndedTask, { readRetained }: TaskOptions, transfer: Transfer) {
+    const { delivered, selection, signal, changes } = transfer;
+    const except = (path: string) =>
+      isNamed(selection, path) || (isByProduct(path) && !changes?.originals?.has(path));
+    try {
+      await this.#saveArchive(task, await readRetained(), {
+        ...transfer,
+        except,
+        onBytes: undefined,
+      });
+    } catch (error) {
+      if (signal?.aborted) throw error;
+      const suggestion = `the changed files are on the task’s node: ${fetchCommand('retained', task.id)}`;
+      delivered.missing.push(reworded(error, { suggestion }));
+    }
+  }
+
+  /** Saves the files that the task's node retains. A `glob` of null means that the archive has all of them. */
+  async saveRetained(
+    task: Pick<EndedTask, 'id' | 'is_untrusted' | 'ended_at' | 'only_on_node'>,
+    archive: RetainedArchive,
+    {
+      glob,
+      ...options
+    }: Omit<DeliveryOptions, 'read' | 'selection'> & { readonly glob: string | null },
+  ): Promise<Delivered> {
+    // The controller marks only the result of an untrusted node, so a running task has no mark.
+    const takesChanges = task.ended_at !== null && !task.is_untrusted;
+    const selection =
+      glob === null ? { patterns: [], takesChanges, takesNew: true } : { patterns: [glob] };
+    const delivered = nothingDelivered();
+    const transfer = { ...options, selection, delivered, changes: undefined, followsLinks: false };
+    await this.#saveArchive(glob === null ? task : undefined, archive, transfer);
+    return delivered;
+  }
+
+  /** @param task Given if the archive has all files of its node, which then count as fetched. */
+  async #saveArchive(
+    task: Pick<EndedTask, 'id' | 'only_on_node'> | undefined,
+    { file, body, failure }: RetainedArchive,
+    transfer: Omit<Transfer, 'read'>,
+  ): Promise<void> {
+    const { withheld, skippedLinks, missing } = transfer.delivered;
+    await this.#save([file], { ...transfer, read: async () => body }, () => false);
+    if (failure) throw failure;
+    const isWhole =
+      !withheld.some((it) => it.isFailure) && skippedLinks.length + missing.length === 0;
+    if (isWhole && task?.only_on_node?.files)
+      this.#unconfirmed.push({ id: task.id, outputs: [], retained_files: true });
   }
 
   /**
-   * Flushes the saved files, and then reports the outputs of up to 100 tasks as fetched. If the report is
+   * Flushes the saved files, and then reports their results as fetched. If the report is
    * lost, the cluster only keeps them longer. Resolves with the joined files that met a conflict.
    */
   async confirm(client: Pick<MusterClient, 'confirmFetched'>): Promise<readonly Withheld[]> {
@@ -196,8 +253,9 @@ export class Delivery {
     const conflicts = await this.#saveAdditions();
     await this.directory.flush();
     await this.#delivered.save();
-    if (tasks.length > 0 && conflicts.length === 0)
-      await client.confirmFetched(tasks).catch(() => {});
+    // A task can have two reports: one for its stored outputs, and one for the files on its node.
+    while (tasks.length > 0 && conflicts.length === 0)
+      await client.confirmFetched(tasks.splice(0, resultsMax)).catch(() => {});
     return conflicts;
   }
 

@@ -2,9 +2,11 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { outputPatternsOf } from '../../domain/tasks/changed-files.ts';
+import { hasChangesOnNode } from '../../domain/tasks/results.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { MusterClient } from '../muster-client.ts';
 import { type Delivered, Delivery, describeWithheld } from './delivery.ts';
+import { openRetained, untrustedChangesError } from './retained-files.ts';
 import { selectionOf } from './selection.ts';
 
 export interface DownloadOptions {
@@ -12,6 +14,8 @@ export interface DownloadOptions {
   readonly directory?: string;
   /** Selects among the outputs. Default: those of the task's spec. */
   readonly patterns?: readonly string[];
+  /** Also saves the results that only the task's node has, like `muster fetch --all`. */
+  readonly all?: boolean;
 }
 
 export interface Downloaded extends Omit<Delivered, 'missing' | 'present' | 'appended'> {
@@ -27,22 +31,34 @@ export interface Downloaded extends Omit<Delivered, 'missing' | 'present' | 'app
 export async function downloadOutputs(
   client: MusterClient,
   id: string,
-  { directory = '.', patterns }: DownloadOptions = {},
+  { directory = '.', patterns, all = false }: DownloadOptions = {},
 ): Promise<Downloaded> {
   const task = await client.request('GET /tasks/:id', { id });
   await mkdir(directory, { recursive: true });
   const delivery = new Delivery(directory, task.id);
-  const {
-    missing,
-    present: _present,
-    appended: _appended,
-    ...delivered
-  } = await delivery.saveTask(task, {
-    selection: selectionOf(task, patterns ?? outputPatternsOf(task.spec ?? {})),
+  const wanted = patterns ?? outputPatternsOf(task.spec ?? {});
+  const selection = selectionOf(task, wanted);
+  const readRetained = () => openRetained(client, task.id);
+  const stored = await delivery.saveTask(task, {
+    selection,
     read: (path) => client.readOutput(task.id, path),
+    readRetained,
   });
-  await delivery.confirm(client);
-  if (missing.length > 0) throw missing[0];
+  const { missing, present: _present, appended: _appended, ...delivered } = stored;
+  try {
+    if (missing.length > 0) throw missing[0];
+    const refusal = all ? undefined : untrustedChangesError(task, wanted);
+    if (refusal) throw refusal;
+    if (all && task.only_on_node?.files && !(selection.takesChanges && hasChangesOnNode(task))) {
+      const except = (path: string) => task.outputs.some((it) => it.path === path);
+      const more = await delivery.saveRetained(task, await readRetained(), { glob: null, except });
+      delivered.files.push(...more.files);
+      delivered.withheld.push(...more.withheld);
+      delivered.skippedLinks.push(...more.skippedLinks);
+    }
+  } finally {
+    await delivery.confirm(client);
+  }
   const failed = delivered.withheld.filter(({ isFailure }) => isFailure);
   if (failed[0])
     throw new MusterError('CONFLICT', describeWithheld(failed[0], failed.length, directory), {

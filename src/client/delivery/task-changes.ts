@@ -22,6 +22,8 @@ export type EndedTask = Pick<TaskView, 'id' | 'outputs' | 'output_metadata'> &
       | 'ended_at'
       | 'is_untrusted'
       | 'is_owner'
+      | 'changed_files'
+      | 'only_on_node'
     >
   >;
 

@@ -6,6 +6,7 @@ import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { fingerprintOf, packOriginals } from '../../../../domain/tasks/originals.ts';
 import { withoutPackageInputs } from '../../../../domain/tasks/packages.ts';
 import { specWithReceived } from '../../../../domain/tasks/received-inputs.ts';
+import { hasChangesOnNode } from '../../../../domain/tasks/results.ts';
 import { toMusterError } from '../../../../lib/errors.ts';
 import type { WorkFiles } from '../../../task-files/ports/work-files.ts';
 import type { AttemptHook } from '../attempt-hook.ts';
@@ -28,7 +29,8 @@ export function originalsHook({ workFiles, nodeName }: Deps): AttemptHook {
       const { output_metadata: metadata } = outcome;
       // A removal may be half of a rename, so it counts only together with all other changes.
       const mayRemove = isSuccess && !outcome.lacks_outputs && !outcome.changed_files?.problem;
-      if (metadata === undefined && !mayRemove) return report;
+      const hasChanges = metadata !== undefined || hasChangesOnNode(outcome);
+      if (!hasChanges && !mayRemove) return report;
       const withOriginals = (originals: string): AttemptReport => {
         const omitsIgnored = spec.sync !== undefined && !spec.implicit_sync;
         const all = { ...metadata, originals, ...(omitsIgnored && { omits_ignored: true }) };
@@ -43,7 +45,7 @@ export function originalsHook({ workFiles, nodeName }: Deps): AttemptHook {
       try {
         const found = await findOriginals(workFiles, assignment, report);
         const originals = found.filter(({ fate }) => mayRemove || fate !== 'removed');
-        if (metadata === undefined && originals.length === 0) return report;
+        if (!hasChanges && originals.length === 0) return report;
         const packed = packOriginals(originals);
         return packed.length <= taskLimits.originalsBytesMax
           ? withOriginals(packed)
@@ -89,7 +91,9 @@ async function findOriginals(
 
   const { outputs = [], output_metadata: metadata } = outcome;
   const stored = new Set([...outputs, ...(metadata?.links ?? [])].map(({ path }) => path));
-  const isPacked = outputs.some((file) => file.packed_files !== undefined);
+  // The changed files in an archive, and those that stay on this node, are not listed.
+  const isUnlisted =
+    outputs.some((file) => file.packed_files !== undefined) || hasChangesOnNode(outcome);
   // The outputs of other tasks are not local files.
   const own = new Set(assignment.spec.inputs?.map(({ path }) => path));
   const received = new Set(listed.map(({ path }) => path)).difference(own);
@@ -97,6 +101,6 @@ async function findOriginals(
   const isForeign = (path: string) =>
     received.has(path) || foreign.some((top) => `${path}/`.startsWith(`${top}/`));
   return compared.filter(({ path, fate }) =>
-    fate === 'changed' ? isPacked || stored.has(path) : !isForeign(path),
+    fate === 'changed' ? isUnlisted || stored.has(path) : !isForeign(path),
   );
 }
