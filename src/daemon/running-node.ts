@@ -262,8 +262,8 @@ function ownControllerOf({ modules }: Controller, nodeId: string): OwnController
   return {
     storeOutput: async (taskId, content) =>
       (await files.storeOutput({ nodeId }, taskId, undefined, content)).sha256,
-    readSmallInputs: (hashes) => files.readSmallInputs({ nodeId }, hashes),
-    storeSmallOutputs: (outputs) => files.storeSmallOutputs({ nodeId }, outputs),
+    storeOutputs: (outputs) => files.storeOutputs({ nodeId }, outputs),
+    readInputs: (hashes) => files.readInputs({ nodeId }, hashes),
   };
 }
 

@@ -1,7 +1,7 @@
 /** Compares the uploaded inputs of earlier work with the files at the same paths in the current directory. */
 import { stat } from 'node:fs/promises';
 import type { Input } from '../../client/upload-files.ts';
-import { blobBatchLimits } from '../../core/task-files/model/blob-batch.ts';
+import { blobBatchLimits } from '../../domain/tasks/blob-batch.ts';
 import { isRegularFile, wholeMs } from '../../domain/tasks/file-tree.ts';
 import { isRelativePath, type TreeEntry } from '../../domain/tasks/spec.ts';
 import { localPath } from '../../lib/byte-names.ts';

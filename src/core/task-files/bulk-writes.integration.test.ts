@@ -4,6 +4,7 @@ import { openSync } from 'node:fs';
 import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { after, test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
 import { descriptor } from '../../lib/linux/mount-api.ts';
@@ -55,12 +56,16 @@ test('no byte of a large local file passes through the event loop', async () => 
 test('a batch stores each new blob once, and nothing if a hash is wrong', async () => {
   const { sha256, bytes: content } = newFile();
   const blob = { sha256, content };
-  await assert.rejects(blobs.preload([blob, { sha256: large.sha256, content }]), {
+  await assert.rejects(blobs.putBatch(Readable.from([blob, { sha256: large.sha256, content }])), {
     code: 'INVALID_ARGUMENT',
   });
   assert.deepEqual(await readdir(join(root, 'incoming')), []);
-  assert.equal((await blobs.preload([blob, blob])).length, 1);
-  assert.deepEqual(await blobs.preload([blob]), []);
+  const added = { sha256, sizeBytes: content.length, created: true };
+  assert.deepEqual(await blobs.putBatch(Readable.from([{ content }, blob])), [
+    added,
+    { ...added, created: false },
+  ]);
+  assert.deepEqual(await blobs.putBatch(Readable.from([blob])), [{ ...added, created: false }]);
   assert.deepEqual(await read(blobs, sha256), content);
 });
 

@@ -9,6 +9,8 @@ import { runProgram } from '../../lib/system/programs.ts';
 /** Bytes between background flushes, which keep the final flush and the store's commits short. */
 const unflushedBytesMax = 32 << 20;
 const concurrentFlushesMax = 32;
+/** More separate flushes take more CPU time than starting `sync` does. */
+const separateFlushesMax = 12;
 
 /** Flushes a file while it is being written. Dispose of it before closing the file. */
 export class BackgroundFlushes implements AsyncDisposable {
@@ -46,7 +48,7 @@ export async function flushTogether(
   system = { canFlushAll, flushAll, flushOne: syncPath },
 ): Promise<void> {
   const [first = ''] = paths;
-  const isWorthwhile = paths.length > concurrentFlushesMax && (await system.canFlushAll());
+  const isWorthwhile = paths.length > separateFlushesMax && (await system.canFlushAll());
   // A failure may concern another file, so the separate flushes decide.
   if (isWorthwhile && (await system.flushAll(first))) return;
   await forEachConcurrently(paths, concurrentFlushesMax, (path) => system.flushOne(path));

@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { Readable } from 'node:stream';
+import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
@@ -129,7 +129,6 @@ async function startWorld(t: TestContext) {
     };
     const files = {
       storeFile: async (read: () => Promise<Readable>) => add(await read()),
-      storeSmallBlob: (bytes: Buffer) => add(Readable.from([bytes])),
     };
     const readLog = logReader(directories, clock);
     const deps = { directories, workFiles, files, readLog, clock, log, nodeName: () => nodeId };

@@ -46,8 +46,8 @@ test('requests time out when the controller accepts the connection and then stal
 
 test('transfers with a replaced leader are repeated on the new one at once', async (t) => {
   const authority = await createThrowawayAuthority();
-  const upload = Buffer.from('output');
-  const download = Buffer.from('input');
+  const upload = randomBytes(2 << 20);
+  const download = randomBytes(2 << 20);
   async function serve(respond: RequestListener) {
     const { nodeId, credentials } = await authority.certify('controller');
     const server = createHttpsServer(
@@ -61,7 +61,8 @@ test('transfers with a replaced leader are repeated on the new one at once', asy
   let isUploading = false;
   let target = await serve(({ method }, response) => {
     if (method === 'HEAD') response.writeHead(404).end();
-    else if (method === 'GET') response.writeHead(200, { 'content-length': 5 }).write('in');
+    else if (method === 'GET')
+      response.writeHead(200, { 'content-length': download.length }).write('in');
     else isUploading = true;
   });
   const successor = await serve((request, response) => {
@@ -77,9 +78,12 @@ test('transfers with a replaced leader are repeated on the new one at once', asy
   const options = { clock, cache, credentials: () => credentials, responseTimeoutMs: 3_600_000 };
   const files = new HttpsControllerFiles({ ...options, target: () => target });
   t.after(() => files.stop());
-  const fetching = files.fetchBlob(createHash('sha256').update(download).digest('hex'), 5);
+  const fetching = files.fetchBlob(
+    createHash('sha256').update(download).digest('hex'),
+    download.length,
+  );
   const read = t.mock.fn(async () => Readable.from([upload]));
-  const storing = files.storeFile(read, 6, 'task');
+  const storing = files.storeFile(read, upload.length, 'task');
   await until(
     'both transfers hang',
     () => isUploading && readdirSync(join(root, 'incoming')).length > 0,
@@ -88,7 +92,7 @@ test('transfers with a replaced leader are repeated on the new one at once', asy
   files.onConnected();
   assert.deepEqual(await readFile(await fetching), download);
   assert.equal(await storing, createHash('sha256').update(upload).digest('hex'));
-  assert.equal(read.mock.callCount(), 1, 'a small file is read once');
+  assert.equal(read.mock.callCount(), 1, 'the file is read once');
 });
 
 test('concurrent tasks share one download of a blob, and a failed download is not remembered', async (t) => {
@@ -96,7 +100,9 @@ test('concurrent tasks share one download of a blob, and a failed download is no
   const controller = await authority.certify('controller');
   const { keyPem: key, certificatePem: cert } = controller.credentials;
   let requests = 0;
-  const server = createHttpsServer({ key, cert }, (_request, response) => {
+  const server = createHttpsServer({ key, cert }, (request, response) => {
+    // This controller sends no batches.
+    if (request.method === 'POST') return void response.writeHead(404).end();
     response.writeHead(++requests === 1 ? 404 : 200).end('input');
   });
   t.after(() => server.close().closeAllConnections());
@@ -145,8 +151,8 @@ test('an output is read once and sent with at most one request', async (t) => {
       credentials: () => credentials,
       target: () => ({ nodeId: controller.nodeId, host: '127.0.0.1', port }),
       ownController: () => ({
-        readSmallInputs: async () => [],
-        storeSmallOutputs: async () => {},
+        readInputs: () => Readable.from([]),
+        storeOutputs: async () => [],
         storeOutput: async (_, body) => hash('sha256', await buffer(body)),
       }),
     });
@@ -159,7 +165,7 @@ test('an output is read once and sent with at most one request', async (t) => {
     assert.equal(await files.storeFile(read, sizeBytes, 'task'), hash('sha256', content));
     return steps;
   }
-  assert.deepEqual(await store(1000), ['read', 'PUT']);
+  assert.deepEqual(await store(1000), ['read', 'POST']);
   assert.deepEqual(await store(5 << 20), ['read', 'POST']);
   assert.deepEqual(await store(5 << 20, controller.nodeId), ['read']);
   isOlder = true;

@@ -1,8 +1,8 @@
 /** Uploads the items that are submitted with their job array, and decides whether a detached batch can fit. */
 import { hashFile } from '../../../client/files.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
-import { blobBatchLimits } from '../../../core/task-files/model/blob-batch.ts';
 import { aheadBytesOf } from '../../../core/tasks/arrays/model/awaited-items.ts';
+import { blobBatchLimits } from '../../../domain/tasks/blob-batch.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { formatSize } from '../../../lib/size.ts';

@@ -60,7 +60,7 @@ import { installedListOf, summaryOf } from './installed-versions.ts';
 export interface InstallerDeps {
   readonly clock: Clock;
   readonly host: InstallerHost;
-  readonly files: Pick<ControllerFiles, 'fetchBlob' | 'readSmallBlob'>;
+  readonly files: Pick<ControllerFiles, 'fetchBlob' | 'readBlob'>;
   readonly workFiles: WorkFiles;
   readonly readLog: ReadLog;
   readonly runJob: Worker['runJob'];
@@ -145,7 +145,7 @@ export class Installer {
     const name = posix.basename(path);
     if (file.size_bytes > limits.textFileBytesMax)
       throw fileTooLarge(name, limits.textFileBytesMax);
-    return decodeText(await this.#deps.files.readSmallBlob(file.sha256, file.size_bytes), name);
+    return decodeText(await this.#deps.files.readBlob(file.sha256, file.size_bytes), name);
   }
 
   /** Returns the lines of all requirements, including those of included files. */

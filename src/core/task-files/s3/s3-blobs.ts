@@ -10,6 +10,7 @@ import { limits } from '../../../lib/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
+import { forEachConcurrently } from '../../../lib/slots.ts';
 import { verifiedStream } from '../../../lib/system/verified-stream.ts';
 import { FileBlobs } from '../blob-store.ts';
 import type {
@@ -19,8 +20,11 @@ import type {
   BlobStored,
   Blobs,
   BlobUsage,
+  NewBlob,
 } from '../ports/blobs.ts';
 import type { Bucket } from './bucket.ts';
+
+const concurrentUploads = 32;
 
 /** A use is recorded in the bucket at most this often. Retention keeps used files for much longer. */
 const useIntervalMs = 5 * 60_000;
@@ -143,6 +147,19 @@ export class S3Blobs implements Blobs {
     return this.#store(onWrite, (charge, hold) =>
       this.#staging.add(content, bytesMax, charge, hold),
     );
+  }
+
+  async putBatch(blobs: AsyncIterable<NewBlob>): Promise<readonly BlobAdded[]> {
+    const added: BlobAdded[] = [];
+    const entries = [...(await Array.fromAsync(blobs)).entries()];
+    await forEachConcurrently(entries, concurrentUploads, async ([at, { sha256, content }]) => {
+      const body = Readable.from([content]);
+      added[at] =
+        sha256 === undefined
+          ? await this.add(body, content.length)
+          : { ...(await this.put(sha256, body, content.length)), sha256 };
+    });
+    return added;
   }
 
   /**

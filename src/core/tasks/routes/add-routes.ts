@@ -4,7 +4,7 @@ import type { tasksModule } from '../controller-module.ts';
 import { programRoutes } from '../programs/routes.ts';
 import { internalTaskRoutes } from './internal.ts';
 import { logRoutes } from './logs.ts';
-import { blobRoutes, bulkUploadRoutes, outputRoutes, retainedFileRoutes } from './outputs.ts';
+import { blobRoutes, bulkRoutes, outputRoutes, retainedFileRoutes } from './outputs.ts';
 import { jobSearchRoute, stdinRoutes, taskRoutes, taskStreams } from './tasks.ts';
 
 export function addTaskRoutes(
@@ -21,7 +21,7 @@ export function addTaskRoutes(
     outputRoutes(scope, files);
     retainedFileRoutes(scope, files, stopping);
     blobRoutes(scope, files);
-    bulkUploadRoutes(scope, files, stopping);
+    bulkRoutes(scope, files, stopping);
     stdinRoutes(scope, files);
     programRoutes(scope, operations.programs, stopping);
   });

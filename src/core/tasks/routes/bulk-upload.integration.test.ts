@@ -12,7 +12,7 @@ import { readHashEntry } from '../../../client/hash-cache.ts';
 import { uploadFiles } from '../../../client/upload-files.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { TestWorker } from '../../../daemon/testing/worker.ts';
-import { writeBlobBatch } from '../../task-files/model/blob-batch.ts';
+import { writeBlobBatch } from '../../../domain/tasks/blob-batch.ts';
 
 const { cluster, client: http } = await startCluster();
 const key = await cluster.key('submitter');

@@ -178,6 +178,7 @@ export const roleRequirements = {
   'admin or self': 'Requires the `admin` role, except for your own account.',
   'admin or node': 'Requires the `admin` role or a node certificate.',
   'submitter or node': 'Requires the `submitter` role or a node certificate.',
+  'viewer or node': 'Requires the `viewer` role or a node certificate.',
   authenticated: 'Requires any valid credential, including a node certificate.',
   node: 'Requires a node certificate.',
   local: 'Requires the local socket of the node.',

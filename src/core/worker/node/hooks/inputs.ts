@@ -30,7 +30,7 @@ const seenInputsMax = 1000;
 type BlobRef = Pick<TreeEntry, 'sha256' | 'size_bytes'>;
 
 export function inputsHook(
-  deps: Deps & { readonly files: Pick<ControllerFiles, 'readSmallBlob'> },
+  deps: Deps & { readonly files: Pick<ControllerFiles, 'readBlob' | 'flushBlobs'> },
 ): AttemptHook {
   const { workFiles } = deps;
   const isWorthKeeping = reuseTest();
@@ -71,6 +71,8 @@ export function inputsHook(
       const mounted = isMounted ? large : [];
       const copied = [...inputs.filter((file) => !mounted.includes(file)), ...uploads];
       await placeFiles(deps, attempt, copied);
+      if (canRestartLocally(spec))
+        await deps.files.flushBlobs(blobsOf(spec).map(({ sha256 }) => sha256));
       const trees = [...(await inputTrees(deps, attempt, mounted)), ...cached];
       if (trees.length === 0) return undefined;
       // Restoring a checkpoint replaces what is at its path, which it cannot do in a mounted tree.
@@ -100,7 +102,7 @@ export function inputsHook(
 }
 
 function smallInputsOf(
-  files: Pick<ControllerFiles, 'fetchBlob' | 'readSmallBlob'>,
+  files: Pick<ControllerFiles, 'fetchBlob' | 'readBlob'>,
   inputs: readonly TreeEntry[],
 ): Promise<readonly SmallInput[]> {
   let freeBytes: number = taskLimits.smallFilesBytesMax;
@@ -111,7 +113,7 @@ function smallInputsOf(
     if (sizeBytes > freeBytes)
       return { ...file, sizeBytes, source: await files.fetchBlob(sha256, sizeBytes) };
     freeBytes -= sizeBytes;
-    return { ...file, base64: (await files.readSmallBlob(sha256, sizeBytes)).toString('base64') };
+    return { ...file, base64: (await files.readBlob(sha256, sizeBytes)).toString('base64') };
   };
   return Promise.all(inputs.map(read));
 }

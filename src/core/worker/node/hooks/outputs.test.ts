@@ -160,7 +160,7 @@ test('outputs that are too many to list are packed into one archive', async () =
           missing: async () => [],
           stream: () => ({ sizeBytes, body: Readable.from([Buffer.from('x')]) }),
         },
-        files: { storeFile: async () => 'hash', storeSmallBlob: async () => 'hash' },
+        files: { storeFile: async () => 'hash' },
       },
       new AbortController().signal,
     );

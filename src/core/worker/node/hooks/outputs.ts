@@ -1,6 +1,7 @@
 /** Uploads the output files of an exited attempt to the controller. */
 
-import { buffer } from 'node:stream/consumers';
+import { Readable } from 'node:stream';
+import { blobBatchLimits, fitsInBatch } from '../../../../domain/tasks/blob-batch.ts';
 import { isByProduct, isOpenDirectory } from '../../../../domain/tasks/changed-files.ts';
 import {
   isRegularFile,
@@ -28,14 +29,13 @@ import { type RetryDeps, uploadWithRetry } from './upload-retry.ts';
 
 /** The JSON size of one entry in the output list, excluding its path. */
 const listedFileBytes = 155;
-const smallGroupSize = 128;
 const concurrentFiles = 4;
 /** The entry for the archive of a large set of files. */
 const archive = { path: 'outputs.tar', mode: 0o644 };
 
 interface Deps extends RetryDeps {
   readonly workFiles: WorkFiles;
-  readonly files: Pick<ControllerFiles, 'storeFile' | 'storeSmallBlob'>;
+  readonly files: Pick<ControllerFiles, 'storeFile'>;
   nodeName(): string;
 }
 
@@ -149,36 +149,25 @@ async function storeEach(
   const { assignment } = upload;
   const { taskId } = assignment;
   const files = entries.filter(isRegularFile);
-  const streamOf = (file: FoundFile) => deps.workFiles.stream(assignment, [file], false);
   const stored = new Map<FoundFile, OutputFile>();
-  const store = async (file: FoundFile, content?: Buffer) => {
-    const sizeBytes = content?.length ?? streamOf(file).sizeBytes;
+  const store = async (file: FoundFile) => {
+    const { path, sizeBytes, mode, base64 } = file;
+    const read = async () =>
+      base64 === undefined
+        ? deps.workFiles.stream(assignment, [file], false).body
+        : Readable.from([Buffer.from(base64, 'base64')]);
     const sha256 = await uploadWithRetry(deps, upload, () =>
-      content === undefined
-        ? deps.files.storeFile(async () => streamOf(file).body, sizeBytes, taskId)
-        : deps.files.storeSmallBlob(content, taskId),
+      deps.files.storeFile(read, sizeBytes, taskId),
     );
-    stored.set(file, { path: file.path, sha256, size_bytes: sizeBytes, mode: file.mode });
+    stored.set(file, { path, sha256, size_bytes: sizeBytes, mode });
   };
-  const contentOf = async (file: FoundFile) =>
-    file.base64 === undefined
-      ? await buffer(streamOf(file).body)
-      : Buffer.from(file.base64, 'base64');
-  const small = files.filter(({ base64, sizeBytes }) =>
-    files.length > 1 ? sizeBytes <= taskLimits.smallFilesBytesMax : base64 !== undefined,
+  const { small = [], large = [] } = Object.groupBy(files, (it) =>
+    fitsInBatch(it.sizeBytes) ? 'small' : 'large',
   );
   try {
-    // Small files that are stored at the same moment share a request and its flushes.
-    for (let at = 0; at < small.length; at += smallGroupSize) {
-      const group = small.slice(at, at + smallGroupSize);
-      const contents = new Map<FoundFile, Buffer>();
-      await forEachConcurrently(group, concurrentFiles, async (file) =>
-        contents.set(file, await contentOf(file)),
-      );
-      await forEachConcurrently(group, group.length, (file) => store(file, contents.get(file)));
-    }
-    const others = files.filter((file) => !stored.has(file));
-    await forEachConcurrently(others, concurrentFiles, store);
+    // Concurrent uploads of small files share a batch.
+    await forEachConcurrently(small, Math.min(small.length, blobBatchLimits.blobsMax), store);
+    await forEachConcurrently(large, concurrentFiles, store);
   } finally {
     outputs.push(...files.flatMap((file) => stored.get(file) ?? []));
   }

@@ -1,6 +1,4 @@
 /** Stores a task's stdout like an output file, unless its result contains all of it. */
-import { buffer } from 'node:stream/consumers';
-import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { OutputTail } from '../../../../domain/tasks/outcome.ts';
 import { isWholeTail } from '../../../../domain/tasks/results.ts';
 import { toMusterError } from '../../../../lib/errors.ts';
@@ -12,7 +10,7 @@ import { type RetryDeps, uploadWithRetry } from './upload-retry.ts';
 
 interface Deps extends RetryDeps {
   readonly readLog: ReadLog;
-  readonly files: Pick<ControllerFiles, 'storeFile' | 'storeSmallBlob'>;
+  readonly files: Pick<ControllerFiles, 'storeFile'>;
 }
 
 export function stdoutHook(deps: Deps): AttemptHook {
@@ -33,10 +31,7 @@ export function stdoutHook(deps: Deps): AttemptHook {
       if (isWholeTail(stdout)) return marked({ is_result: true });
       const read = async () =>
         (await deps.readLog(directory, 'stdout', { offsetBytes: 0, ended: null })).body;
-      const upload = async () =>
-        stdout.size_bytes <= taskLimits.smallFilesBytesMax
-          ? await deps.files.storeSmallBlob(await buffer(await read()), taskId)
-          : await deps.files.storeFile(read, stdout.size_bytes, taskId);
+      const upload = () => deps.files.storeFile(read, stdout.size_bytes, taskId);
       try {
         // A reader may have consumed the stream already, so its end must not wait for the controller's disk.
         const sha256 = await uploadWithRetry(deps, attempt, upload, { waitsForSpace: false });

@@ -1,0 +1,126 @@
+/**
+ * Combines a node's concurrent transfers of small blobs into batches. A transfer that a batch does not complete
+ * resolves with undefined. The caller then repeats it alone, which waits for a failover and reports the error
+ * to the one task that it concerns.
+ */
+import { hash } from 'node:crypto';
+import type { Readable } from 'node:stream';
+import {
+  type BatchedBlob,
+  blobBatchLimits,
+  inBatches,
+  readBlobBatch,
+  writeBlobBatch,
+} from '../../domain/tasks/blob-batch.ts';
+import { succeeds } from '../../lib/errors.ts';
+import { readWhole } from '../../lib/read-whole.ts';
+import { forEachConcurrently } from '../../lib/slots.ts';
+import { nextTurn } from '../../lib/system/clock.ts';
+import type { OwnController } from './ports.ts';
+
+/** In each direction. Transfers that begin meanwhile form the next batch, so batches grow with the load. */
+const concurrentBatches = 2;
+const concurrentReads = 8;
+
+interface Deps {
+  /** Returns the leader if it runs in this process. */
+  ownController(): OwnController | undefined;
+  /** Sends a POST request to the leader, and resolves with the response's body. */
+  post(path: string, contentType: string, body: Buffer): Promise<Readable>;
+}
+
+interface Download {
+  readonly sha256: string;
+  readonly sizeBytes: number;
+}
+
+interface Upload {
+  readonly taskId: string;
+  readonly sizeBytes: number;
+  read(): Promise<Readable>;
+}
+
+type Waiting<Transfer, Result> = Transfer & { resolve(result: Result | undefined): void };
+
+export class BlobBatches {
+  readonly #deps: Deps;
+  /** Resolves with the verified content. */
+  readonly download = batched<Download, Buffer>((batch) => this.#download(batch));
+  /** Resolves with the hash. */
+  readonly upload = batched<Upload, string>((batch) => this.#upload(batch));
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  async #download(batch: readonly Waiting<Download, Buffer>[]): Promise<void> {
+    const byHash = Map.groupBy(batch, ({ sha256 }) => sha256);
+    for await (const { sha256, content } of this.#request([...byHash.keys()])) {
+      if (hash('sha256', content) !== sha256) continue;
+      for (const it of byHash.get(sha256) ?? [])
+        if (content.length <= it.sizeBytes) it.resolve(content);
+    }
+  }
+
+  async *#request(hashes: readonly string[]): AsyncGenerator<BatchedBlob> {
+    const own = this.#deps.ownController();
+    if (own) {
+      for await (const group of own.readInputs(hashes)) yield* group;
+      return;
+    }
+    const request = Buffer.from(JSON.stringify({ hashes }));
+    const body = await this.#deps.post('/api/v1/blobs/download', 'application/json', request);
+    try {
+      yield* readBlobBatch(body);
+    } finally {
+      body.destroy();
+    }
+  }
+
+  async #upload(batch: readonly Waiting<Upload, string>[]): Promise<void> {
+    const outputs: (Waiting<Upload, string> & { readonly content: Buffer })[] = [];
+    await forEachConcurrently(batch, concurrentReads, async (upload) => {
+      const content = await upload
+        .read()
+        .then(readWhole)
+        .catch(() => undefined);
+      if (content?.length === upload.sizeBytes) outputs.push({ ...upload, content });
+    });
+    const stored = await (this.#deps.ownController()?.storeOutputs(outputs) ?? this.#send(outputs));
+    for (const [at, output] of outputs.entries()) output.resolve(stored[at]?.sha256);
+  }
+
+  async #send(outputs: readonly Omit<BatchedBlob, 'sha256'>[]): Promise<readonly BatchedBlob[]> {
+    const blobs = outputs.map((it) => ({ ...it, sha256: hash('sha256', it.content) }));
+    await readWhole(
+      await this.#deps.post('/api/v1/blobs/batch', 'application/x-tar', writeBlobBatch(blobs)),
+    );
+    return blobs;
+  }
+}
+
+function batched<Transfer extends { readonly sizeBytes: number }, Result>(
+  send: (batch: readonly Waiting<Transfer, Result>[]) => Promise<void>,
+): (transfer: Transfer) => Promise<Result | undefined> {
+  const waiting: Waiting<Transfer, Result>[] = [];
+  let senderCount = 0;
+  async function sendAll(): Promise<void> {
+    senderCount += 1;
+    await nextTurn();
+    while (waiting.length > 0) {
+      const [batch = []] = inBatches(
+        waiting.slice(0, blobBatchLimits.blobsMax),
+        (it) => it.sizeBytes,
+      );
+      waiting.splice(0, batch.length);
+      await succeeds(send(batch));
+      for (const transfer of batch) transfer.resolve(undefined);
+    }
+    senderCount -= 1;
+  }
+  return (transfer) =>
+    new Promise((resolve) => {
+      waiting.push({ ...transfer, resolve });
+      if (senderCount < concurrentBatches) void sendAll();
+    });
+}
