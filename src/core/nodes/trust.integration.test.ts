@@ -1,4 +1,5 @@
 /** Attacks a real controller from an untrusted member that lies about itself. */
+
 import assert from 'node:assert/strict';
 import { createHash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
@@ -10,6 +11,7 @@ import { ManualClock } from '../../cluster/membership/enrolment/testing.ts';
 import { type JoinedNode, testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { registration } from '../../daemon/testing/worker.ts';
+import { readBlobBatch, writeBlobBatch } from '../../domain/tasks/blob-batch.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import type { DataOf, LinkMessage, MessageType } from '../../platform/link/model/messages.ts';
@@ -201,6 +203,13 @@ test('an untrusted node can fetch only the inputs, stdin and image of its own wo
   assert.equal(await status(`/api/v1/blobs/${own.sha256}`), 200);
   assert.equal(await status(`/api/v1/blobs/${other.sha256}`), 404);
   assert.equal(await status(`/api/v1/blobs/${other.sha256}`, 'HEAD'), 404);
+  const json = { hashes: [other.sha256, own.sha256], tasks: [otherId] };
+  const batch = await borrowed.http.open('POST', '/api/v1/blobs/download', { json });
+  const received = await Array.fromAsync(readBlobBatch(batch.body));
+  assert.deepEqual(
+    received.map(({ sha256 }) => sha256),
+    [own.sha256],
+  );
   assert.equal(await status(`/internal/tasks/${otherId}/stdin?attempt=1`), 403);
   assert.equal(await status(`/internal/tasks/${otherId}/image?attempt=1`), 403);
   assert.equal(
@@ -217,8 +226,10 @@ test('a result of an untrusted node names only files that it has uploaded', asyn
   for (const isHonest of [true, false]) {
     const id = await submit({ allow_untrusted: true, outputs: ['*'] });
     const ref = { task_id: id, attempt: 1 };
-    if (isHonest)
-      await borrowed.http.call('PUT', `/api/v1/blobs/${file.sha256}?task=${id}`, { body: 'known' });
+    const taskId = isHonest ? id : 'another';
+    const body = writeBlobBatch([{ taskId, sha256: file.sha256, content: Buffer.from('known') }]);
+    const sent = await borrowed.http.call('POST', '/api/v1/blobs/batch', { body });
+    assert.equal(sent.status, isHonest ? 200 : 409);
     const restarted = new UntrustedUploads(cluster.store, cluster.queue.dispatcher);
     await restarted.start();
     assert.equal(restarted.mayName(id, nodeId, file.sha256), isHonest);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createHash, hash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import type { RequestListener } from 'node:http';
 import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
@@ -15,6 +15,7 @@ import { test } from 'node:test';
 import { createThrowawayAuthority } from '../../../tests/support/throwaway-authority.ts';
 import { until } from '../../../tests/support/until.ts';
 import { FileBlobs } from '../../core/task-files/blob-store.ts';
+import { readBlobBatch, writeBlobBatch } from '../../domain/tasks/blob-batch.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { HttpsControllerFiles } from './controller-client.ts';
 
@@ -122,6 +123,69 @@ test('concurrent tasks share one download of a blob, and a failed download is no
   await Promise.all(Array.from({ length: 8 }, fetch));
   assert.equal(await readFile(await fetch(), 'utf8'), 'input');
   assert.equal(requests, 2);
+});
+
+test('small blobs share a request, one task’s error stays its own, and a damaged cache recovers', async (t) => {
+  const authority = await createThrowawayAuthority();
+  const controller = await authority.certify('controller');
+  const { keyPem: key, certificatePem: cert } = controller.credentials;
+  const blobs = Array.from({ length: 10 }, () => randomBytes(200_000)).map((content) => ({
+    sha256: hash('sha256', content),
+    content,
+  }));
+  const requests: string[] = [];
+  const server = createHttpsServer({ key, cert }, async (request, response) => {
+    const { method = '', url = '' } = request;
+    requests.push(method);
+    const body = await buffer(request);
+    if (url.endsWith('/download')) return void response.end(writeBlobBatch(blobs));
+    const sent = url.endsWith('/batch')
+      ? await Array.fromAsync(readBlobBatch(Readable.from([body])))
+      : [];
+    const isEnded = url.endsWith('=ended') || sent.some(({ taskId }) => taskId === 'ended');
+    response.writeHead(isEnded ? 409 : 200).end('{}');
+  });
+  t.after(() => server.close().closeAllConnections());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { port } = server.address() as AddressInfo;
+  const root = await mkdtemp(join(tmpdir(), 'controller-client-'));
+  t.after(() => rm(root, { recursive: true }));
+  const { credentials } = await authority.certify('worker');
+  const clock = createSystemClock();
+  const cache = new FileBlobs(root, clock);
+  await cache.start();
+  const start = () => {
+    const target = () => ({ nodeId: controller.nodeId, host: '127.0.0.1', port });
+    const started = new HttpsControllerFiles({
+      clock,
+      cache,
+      credentials: () => credentials,
+      target,
+    });
+    t.after(() => started.stop());
+    return started;
+  };
+  const files = start();
+  const store = async (taskIds: readonly string[]) => {
+    const uploads = blobs
+      .slice(0, taskIds.length)
+      .map(({ content }, at) =>
+        files.storeFile(async () => Readable.from([content]), content.length, taskIds[at] ?? ''),
+      );
+    return (await Promise.allSettled(uploads)).map(({ status }) => status);
+  };
+  const [path = ''] = await Promise.all(
+    blobs.map(({ sha256 }) => files.fetchBlob(sha256, 200_000)),
+  );
+  assert.deepEqual(await store(['a', 'b']), ['fulfilled', 'fulfilled']);
+  assert.deepEqual(requests.splice(0), ['POST', 'POST']);
+  assert.deepEqual(await store(['a', 'ended']), ['fulfilled', 'rejected']);
+  assert.deepEqual(requests.splice(0), ['POST', 'PUT', 'PUT']);
+  await writeFile(path, Buffer.alloc(200_000));
+  const restarted = start();
+  for (const { sha256, content } of blobs)
+    assert.ok(content.equals(await readFile(await restarted.fetchBlob(sha256, 200_000))));
+  assert.deepEqual(requests, ['POST']);
 });
 
 test('an output is read once and sent with at most one request', async (t) => {

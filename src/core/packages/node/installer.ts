@@ -60,7 +60,7 @@ import { installedListOf, summaryOf } from './installed-versions.ts';
 export interface InstallerDeps {
   readonly clock: Clock;
   readonly host: InstallerHost;
-  readonly files: Pick<ControllerFiles, 'fetchBlob' | 'readBlob'>;
+  readonly files: Pick<ControllerFiles, 'fetchBlob' | 'readBlob' | 'flushBlobs'>;
   readonly workFiles: WorkFiles;
   readonly readLog: ReadLog;
   readonly runJob: Worker['runJob'];
