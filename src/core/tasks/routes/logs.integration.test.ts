@@ -393,6 +393,7 @@ test('the number of concurrent readers is limited', async () => {
   assert.ok(task);
   const logs = new Logs(cluster.queue, cluster.links, createSystemClock(), {
     get: async () => undefined,
+    put: () => assert.fail(),
   });
   const stopping = new AbortController();
   const wanted = {

@@ -69,29 +69,14 @@ async function serve(versions: readonly string[]): Promise<void> {
 const mismatch = 'the standard output does not match the verified result';
 const incomplete = 'the verified standard output is incomplete';
 
-test('verified output can be read whole, from its end, and after a reconnection', async () => {
-  assert.deepEqual(await follow([output, output]), { text: output, end: 'end' });
-  assert.deepEqual(await follow([output], '&tail_bytes=20000'), {
-    text: output.slice(-20_000),
-    end: 'end',
-  });
-  assert.deepEqual(await follow([output, output], '', { 'last-event-id': '2.300000.0' }), {
-    text: output.slice(300_000),
-    end: 'end',
-  });
-});
-
 test('the last node cannot alter or shorten verified output', async () => {
-  const firstBlock = output.slice(0, 256 << 10);
   const cases = [
-    [[altered(5)], '', mismatch],
-    [[`${output}x`], '', mismatch],
-    [[output, altered(300_000)], firstBlock, mismatch],
-    [[''], '', incomplete],
-    [[output, output.slice(0, 300_000)], firstBlock, incomplete],
+    [altered(5), mismatch],
+    [`${output}x`, mismatch],
+    ['', incomplete],
+    [output.slice(0, 300_000), incomplete],
   ] as const;
-  for (const [versions, text, end] of cases)
-    assert.deepEqual(await follow(versions), { text, end });
+  for (const [version, end] of cases) assert.deepEqual(await follow([version]), { text: '', end });
   assert.equal((await follow([altered(590_000)], '&tail_bytes=20000')).end, mismatch);
   const [raw] = await Promise.all([client.call('GET', path, { key }), serve([altered(5)])]);
   assert.equal(raw.status, 410);
@@ -101,6 +86,18 @@ test('the last node cannot alter or shorten verified output', async () => {
 test('the stored end of verified output is available after its node has deleted the rest', async () => {
   assert.deepEqual(await follow([''], '&tail_bytes=20000'), {
     text: output.slice(-8192),
+    end: 'end',
+  });
+});
+
+test('after one read from the node, verified output can be read from its end, and after a reconnection', async () => {
+  assert.deepEqual(await follow([output]), { text: output, end: 'end' });
+  assert.deepEqual(await follow([], '&tail_bytes=20000'), {
+    text: output.slice(-20_000),
+    end: 'end',
+  });
+  assert.deepEqual(await follow([], '', { 'last-event-id': '2.300000.0' }), {
+    text: output.slice(300_000),
     end: 'end',
   });
 });

@@ -1,8 +1,12 @@
-/** Reads the standard output of a task with `verify` from one node, which may try to alter it. */
-import { createHash, hash } from 'node:crypto';
+/**
+ * The standard output of a task with `verify` is served only from the blob store, under the hash on which the
+ * nodes have agreed. Its node may try to alter it.
+ */
+import { Readable } from 'node:stream';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import { isTerminal } from '../../../../domain/tasks/states.ts';
-import { MusterError } from '../../../../lib/errors.ts';
+import { MusterError, succeeds, toMusterError } from '../../../../lib/errors.ts';
+import type { Blobs } from '../../../task-files/ports/blobs.ts';
 
 /** The standard output on which the nodes have agreed. */
 export interface AgreedOutput {
@@ -11,78 +15,52 @@ export interface AgreedOutput {
   readonly sizeBytes: number;
 }
 
-type Consume = (bytes: Buffer) => Promise<void>;
-/** Passes the node's output, from an offset to its end, to `consume`. */
-type Read = (offsetBytes: number, consume: Consume) => Promise<unknown>;
-
-/** A reader holds one block in memory, and one digest for each block of the output. */
-const blockBytes = 256 << 10;
-
 /** Returns undefined unless this attempt has the verified result of the task. */
 export function agreedOutputOf(task: TaskRecord, attempt: number): AgreedOutput | undefined {
   const { id: taskId, spec, state, outcome } = task;
   if (spec.verify === undefined || !isTerminal(state) || attempt !== task.attempt) return undefined;
   const sha256 = (outcome?.receipt ?? outcome?.reused_from)?.stdout_sha256;
-  // If the digest is missing, use an empty one, so that verification fails.
-  return outcome?.stdout && { taskId, sha256: sha256 ?? '', sizeBytes: outcome.stdout.size_bytes };
+  // If the digest is missing, use one that no content has, so that verification fails.
+  return (
+    outcome?.stdout && {
+      taskId,
+      sha256: sha256 ?? '0'.repeat(64),
+      sizeBytes: outcome.stdout.size_bytes,
+    }
+  );
 }
 
 /**
- * Passes the output from `offsetBytes` to `consume`, but no byte before it has been verified. A first read
- * checks the digest and records a digest for each block. A second read is checked against those.
- *
- * Resolves early if the node has only a part of the output. Rejects with DATA_LOSS if it sends other bytes.
+ * Copies an output that the store lacks from its node. Stores nothing if the node has only a part of it, and
+ * rejects with DATA_LOSS if the node sends other bytes.
+ * @param read Passes the node's output to `consume`.
  */
-export async function readAgreedOutput(
+export async function storeAgreedOutput(
   agreed: AgreedOutput,
-  read: Read,
-  offsetBytes: number,
-  consume: Consume,
+  blobs: Pick<Blobs, 'put'>,
+  read: (consume: (bytes: Buffer) => Promise<void>) => Promise<unknown>,
 ): Promise<void> {
-  const whole = createHash('sha256');
-  const digests: string[] = [];
-  let last: Buffer | undefined;
-  await readBlocks(agreed, read, 0, async (block, startBytes) => {
-    whole.update(block);
-    digests.push(hash('sha256', block, 'base64'));
-    if (startBytes + block.length === agreed.sizeBytes) last = block;
-  });
-  if (last === undefined) return;
-  if (whole.digest('hex') !== agreed.sha256) throw alteredError(agreed);
-  const fromBytes = offsetBytes - (offsetBytes % blockBytes);
-  if (fromBytes + last.length === agreed.sizeBytes)
-    return await consume(last.subarray(offsetBytes - fromBytes));
-  await readBlocks(agreed, read, fromBytes, async (block, startBytes) => {
-    if (hash('sha256', block, 'base64') !== digests[startBytes / blockBytes])
-      throw alteredError(agreed);
-    await consume(block.subarray(Math.max(0, offsetBytes - startBytes)));
-  });
-}
-
-/** Drops the last block if the node ends the stream before that block is complete. */
-async function readBlocks(
-  agreed: AgreedOutput,
-  read: Read,
-  fromBytes: number,
-  onBlock: (block: Buffer, startBytes: number) => Promise<void>,
-): Promise<void> {
-  let startBytes = fromBytes;
-  const nextBlock = () => Buffer.alloc(Math.min(blockBytes, agreed.sizeBytes - startBytes));
-  let block = nextBlock();
-  let filledBytes = 0;
-  await read(fromBytes, async (chunk) => {
-    if (startBytes + filledBytes + chunk.length > agreed.sizeBytes) throw alteredError(agreed);
-    for (let usedBytes = 0; usedBytes < chunk.length;) {
-      const copiedBytes = chunk.copy(block, filledBytes, usedBytes);
-      usedBytes += copiedBytes;
-      filledBytes += copiedBytes;
-      if (filledBytes < block.length) continue;
-      await onBlock(block, startBytes);
-      startBytes += block.length;
-      block = nextBlock();
-      filledBytes = 0;
-    }
-  });
+  const { readable, writable } = new TransformStream<Buffer, Buffer>();
+  const writer = writable.getWriter();
+  const body = Readable.from(readable, { objectMode: false });
+  let receivedBytes = 0;
+  const reading = read((bytes) => {
+    receivedBytes += bytes.length;
+    return writer.write(bytes);
+  }).then(
+    () => writer.close(),
+    (error: unknown) => writer.abort(error),
+  );
+  void succeeds(reading);
+  try {
+    await blobs.put(agreed.sha256, body, agreed.sizeBytes);
+  } catch (error) {
+    const { code } = toMusterError(error);
+    if (code !== 'INVALID_ARGUMENT' && code !== 'PAYLOAD_TOO_LARGE') throw error;
+    if (receivedBytes >= agreed.sizeBytes) throw alteredError(agreed);
+  } finally {
+    body.destroy();
+  }
 }
 
 function alteredError({ taskId, sha256 }: AgreedOutput): MusterError {

@@ -21,7 +21,7 @@ import {
   type AgreedOutput,
   agreedOutputOf,
   incompleteError,
-  readAgreedOutput,
+  storeAgreedOutput,
 } from './agreed-output.ts';
 import type { NodeStreams } from './node-streams.ts';
 import type { KnownOutcome, TaskWatch } from './task-watch.ts';
@@ -200,7 +200,7 @@ const eventBytesMax = 64 << 10;
 interface AttemptOutputDeps {
   readonly watch: TaskWatch;
   readonly nodeStreams: NodeStreams;
-  readonly blobs: Pick<Blobs, 'get'>;
+  readonly blobs: Pick<Blobs, 'get' | 'put'>;
   readonly emit: Emit;
   /** Aborts the whole read. */
   readonly signal: AbortSignal;
@@ -349,10 +349,11 @@ class AttemptOutput {
   }
 
   /** Emits the rest of a stored stdout. Resolves with false if the blob store does not have it. */
-  async #sendStored(tail: OutputTail | undefined): Promise<boolean> {
+  async #sendStored(tail?: OutputTail): Promise<boolean> {
     const { blobs, signal } = this.#deps;
-    if (tail?.sha256 === undefined || this.#stream !== 'stdout') return false;
-    const blob = await blobs.get(tail.sha256, this.#offset);
+    const sha256 = this.#agreed()?.sha256 ?? tail?.sha256;
+    if (sha256 === undefined || this.#stream !== 'stdout') return false;
+    const blob = await blobs.get(sha256, this.#offset);
     if (blob === undefined) return false;
     let unwantedBytes = this.#offset - (blob.offset ?? 0);
     // Without an encoding, the stream yields buffers.
@@ -367,22 +368,19 @@ class AttemptOutput {
   }
 
   async #sendFromNode(follow: boolean): Promise<'ended' | 'stopped'> {
-    const send = (chunk: Buffer) => this.#send(chunk);
     const agreed = this.#agreed();
     if (!agreed) {
       return await this.#receive({ follow }, (chunk, offsetBytes) => {
         // A node starts later if it has discarded old lines, and marks apply only to true offsets.
         if (this.#marks) this.#offset = offsetBytes;
-        return send(chunk);
+        return this.#send(chunk);
       });
     }
-    await readAgreedOutput(
-      agreed,
-      (offsetBytes, consume) =>
-        this.#request({ offset_bytes: offsetBytes, follow: false }, this.#deps.signal, consume),
-      this.#offset,
-      send,
+    const { blobs, signal } = this.#deps;
+    await storeAgreedOutput(agreed, blobs, (consume) =>
+      this.#request({ offset_bytes: 0, follow: false }, signal, consume),
     );
+    await this.#sendStored();
     return 'ended';
   }
 

@@ -25,10 +25,10 @@ export class Logs {
   readonly #queue: Queue;
   readonly #clock: Clock;
   readonly #nodeStreams: NodeStreams;
-  readonly #blobs: Pick<Blobs, 'get'>;
+  readonly #blobs: Pick<Blobs, 'get' | 'put'>;
   #readers = 0;
 
-  constructor(queue: Queue, links: Links, clock: Clock, blobs: Pick<Blobs, 'get'>) {
+  constructor(queue: Queue, links: Links, clock: Clock, blobs: Pick<Blobs, 'get' | 'put'>) {
     this.#blobs = blobs;
     this.#queue = queue;
     this.#clock = clock;

@@ -34,7 +34,9 @@ export function stdoutHook(deps: Deps): AttemptHook {
       const upload = () => deps.files.storeFile(read, stdout.size_bytes, taskId);
       try {
         // A reader may have consumed the stream already, so its end must not wait for the controller's disk.
-        const sha256 = await uploadWithRetry(deps, attempt, upload, { waitsForSpace: false });
+        // A verified stdout is read only from the store.
+        const waitsForSpace = spec.verify !== undefined;
+        const sha256 = await uploadWithRetry(deps, attempt, upload, { waitsForSpace });
         return marked({ sha256 });
       } catch (error) {
         const problem = toMusterError(error).message;
