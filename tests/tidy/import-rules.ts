@@ -131,7 +131,9 @@ function checkImport(path: string, layer: Layer, specifier: string): string | un
   const target = posix.join(posix.dirname(path), specifier);
   if (isTest(target)) return `${specifier} is for tests only`;
   // Commands and the client run programs on the user's machine, without injected ports.
-  if (target === programsModule && (layer === 'cli' || layer === 'client')) return undefined;
+  const runsPrograms =
+    target === programsModule || target === 'src/lib/system/flush-file-system.ts';
+  if (runsPrograms && (layer === 'cli' || layer === 'client')) return undefined;
   // The runtime has no call that moves the offset of a command's stdout.
   if (target === 'src/lib/system/cut-file.ts' && layer === 'cli') return undefined;
   // The commit and the platform are constants of the program, which a build embeds.

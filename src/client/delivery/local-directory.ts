@@ -12,6 +12,7 @@ import { fingerprintOf } from '../../domain/tasks/originals.ts';
 import { localPath, textOfName } from '../../lib/byte-names.ts';
 import { isWindows, withSlashes } from '../../lib/operating-system.ts';
 import { forEachConcurrently } from '../../lib/slots.ts';
+import { flushFileSystem, separateFlushesMax } from '../../lib/system/flush-file-system.ts';
 import { directoryFor, hashFile, type SavedFile } from '../files.ts';
 import { ownDirectoryIn } from '../own-directory.ts';
 import { replacementModeOf } from './merge.ts';
@@ -289,6 +290,11 @@ export class LocalDirectory {
     const all = new Set(paths);
     // Windows cannot open a directory.
     for (const path of isWindows ? [] : all) all.add(dirname(path));
+    // A link or a mount may lead to another file system.
+    const isOnOneDevice = () =>
+      new Set(['.', ...all].map((path) => deviceOf(localPath(this.root, path)))).size === 1;
+    if (all.size > separateFlushesMax && isOnOneDevice() && (await flushFileSystem(this.root)))
+      return;
     await forEachConcurrently([...all], concurrentFlushes, async (path) => {
       try {
         const fd = fs.openSync(localPath(this.root, path), isWindows ? 'r+' : 'r');
@@ -299,6 +305,14 @@ export class LocalDirectory {
           throw error;
       }
     });
+  }
+}
+
+function deviceOf(path: NativePath): number | undefined {
+  try {
+    return fs.statSync(path).dev;
+  } catch {
+    return undefined;
   }
 }
 

@@ -78,7 +78,6 @@ test('many files take one flush, or one each if that fails', async () => {
     await flushTogether(
       Array.from({ length: 100 }, (_, at) => `f${at}`),
       {
-        canFlushAll: async () => true,
         flushAll: async () => ++flushes > 0 && works,
         flushOne: async () => void ++flushes,
       },

@@ -1,16 +1,13 @@
 /** Flushes one large file or many small files to disk, with short waits. */
-import { type FileHandle, readFile } from 'node:fs/promises';
-import { release } from 'node:os';
+import type { FileHandle } from 'node:fs/promises';
 import { succeeds } from '../../lib/errors.ts';
 import { forEachConcurrently } from '../../lib/slots.ts';
+import { flushFileSystem, separateFlushesMax } from '../../lib/system/flush-file-system.ts';
 import { syncPath } from '../../lib/system/private-files.ts';
-import { runProgram } from '../../lib/system/programs.ts';
 
 /** Bytes between background flushes, which keep the final flush and the store's commits short. */
 const unflushedBytesMax = 32 << 20;
 const concurrentFlushesMax = 32;
-/** More separate flushes take more CPU time than starting `sync` does. */
-const separateFlushesMax = 12;
 
 /** Flushes a file while it is being written. Dispose of it before closing the file. */
 export class BackgroundFlushes implements AsyncDisposable {
@@ -45,22 +42,9 @@ export class BackgroundFlushes implements AsyncDisposable {
 /** Flushes files and directories of one file system, with a single syncfs(2) if there are many. */
 export async function flushTogether(
   paths: readonly string[],
-  system = { canFlushAll, flushAll, flushOne: syncPath },
+  system = { flushAll: flushFileSystem, flushOne: syncPath },
 ): Promise<void> {
   const [first = ''] = paths;
-  const isWorthwhile = paths.length > separateFlushesMax && (await system.canFlushAll());
-  // A failure may concern another file, so the separate flushes decide.
-  if (isWorthwhile && (await system.flushAll(first))) return;
+  if (paths.length > separateFlushesMax && (await system.flushAll(first))) return;
   await forEachConcurrently(paths, concurrentFlushesMax, (path) => system.flushOne(path));
-}
-
-function flushAll(path: string): Promise<boolean> {
-  return succeeds(runProgram('sync', ['-f', path]));
-}
-
-/** syncfs(2) also waits for the data of other programs, and reports write errors only since Linux 5.8. */
-async function canFlushAll(): Promise<boolean> {
-  const memory = await readFile('/proc/meminfo', 'latin1').catch(() => '');
-  const dirtyBytes = Number(/^Dirty:\s+(\d+)/m.exec(memory)?.[1]) * 1024;
-  return dirtyBytes < unflushedBytesMax && !/^([34]|5\.[0-7])\./.test(release());
 }

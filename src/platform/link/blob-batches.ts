@@ -13,6 +13,7 @@ import {
   writeBlobBatch,
 } from '../../domain/tasks/blob-batch.ts';
 import { succeeds } from '../../lib/errors.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
 import { readWhole } from '../../lib/read-whole.ts';
 import { forEachConcurrently } from '../../lib/slots.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
@@ -21,8 +22,14 @@ import type { OwnController } from './ports.ts';
 /** In each direction. Transfers that begin meanwhile form the next batch, so batches grow with the load. */
 const concurrentBatches = 2;
 const concurrentReads = 8;
+/**
+ * The results of short tasks would otherwise travel, and be flushed, one by one. A task's slot is free during
+ * its uploads, so the pause delays no other task.
+ */
+const uploadIntervalMs = 40;
 
 interface Deps {
+  readonly clock: Clock;
   /** Returns the leader if it runs in this process. */
   ownController(): OwnController | undefined;
   /** Sends a POST request to the leader, and resolves with the response's body. */
@@ -45,9 +52,13 @@ type Waiting<Transfer, Result> = Transfer & { resolve(result: Result | undefined
 export class BlobBatches {
   readonly #deps: Deps;
   /** Resolves with the verified content. */
-  readonly download = batched<Download, Buffer>((batch) => this.#download(batch));
+  readonly download = batched<Download, Buffer>(nextTurn, (batch) => this.#download(batch));
   /** Resolves with the hash. */
-  readonly upload = batched<Upload, string>((batch) => this.#upload(batch));
+  readonly upload = batched<Upload, string>(
+    () => this.#untilUploadIsDue(),
+    (batch) => this.#upload(batch),
+  );
+  #uploadDueMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -77,7 +88,14 @@ export class BlobBatches {
     }
   }
 
+  #untilUploadIsDue(): Promise<void> {
+    const { clock } = this.#deps;
+    const delayMs = this.#uploadDueMs - clock.now();
+    return delayMs > 0 ? new Promise((resolve) => clock.after(delayMs, resolve)) : nextTurn();
+  }
+
   async #upload(batch: readonly Waiting<Upload, string>[]): Promise<void> {
+    this.#uploadDueMs = this.#deps.clock.now() + uploadIntervalMs;
     const outputs: (Waiting<Upload, string> & { readonly content: Buffer })[] = [];
     await forEachConcurrently(batch, concurrentReads, async (upload) => {
       const content = await upload
@@ -99,19 +117,21 @@ export class BlobBatches {
   }
 }
 
+/** @param gather Awaited before a batch that is not full. */
 function batched<Transfer extends { readonly sizeBytes: number }, Result>(
+  gather: () => Promise<unknown>,
   send: (batch: readonly Waiting<Transfer, Result>[]) => Promise<void>,
 ): (transfer: Transfer) => Promise<Result | undefined> {
   const waiting: Waiting<Transfer, Result>[] = [];
   let senderCount = 0;
+  const nextBatch = () =>
+    inBatches(waiting.slice(0, blobBatchLimits.blobsMax), (it) => it.sizeBytes)[0] ?? [];
   async function sendAll(): Promise<void> {
     senderCount += 1;
-    await nextTurn();
     while (waiting.length > 0) {
-      const [batch = []] = inBatches(
-        waiting.slice(0, blobBatchLimits.blobsMax),
-        (it) => it.sizeBytes,
-      );
+      if (nextBatch().length === waiting.length) await gather();
+      const batch = nextBatch();
+      if (batch.length === 0) break;
       waiting.splice(0, batch.length);
       await succeeds(send(batch));
       for (const transfer of batch) transfer.resolve(undefined);
