@@ -12,8 +12,9 @@ import {
   readBlobBatch,
   writeBlobBatch,
 } from '../../domain/tasks/blob-batch.ts';
-import { succeeds } from '../../lib/errors.ts';
+import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log } from '../../lib/ports/log.ts';
 import { readWhole } from '../../lib/read-whole.ts';
 import { forEachConcurrently } from '../../lib/slots.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
@@ -30,6 +31,7 @@ const uploadIntervalMs = 40;
 
 interface Deps {
   readonly clock: Clock;
+  readonly log: Log | undefined;
   /** Returns the leader if it runs in this process. */
   ownController(): OwnController | undefined;
   /** Sends a POST request to the leader, and resolves with the response's body. */
@@ -52,17 +54,27 @@ type Waiting<Transfer, Result> = Transfer & { resolve(result: Result | undefined
 export class BlobBatches {
   readonly #deps: Deps;
   /** Resolves with the verified content. */
-  readonly download = batched<Download, Buffer>(nextTurn, (batch) => this.#download(batch));
+  readonly download = batched<Download, Buffer>(nextTurn, (batch) =>
+    this.#download(batch).catch(this.#onError),
+  );
   /** Resolves with the hash. */
   readonly upload = batched<Upload, string>(
     () => this.#untilUploadIsDue(),
-    (batch) => this.#upload(batch),
+    (batch) => this.#upload(batch).catch(this.#onError),
   );
   #uploadDueMs = Number.NEGATIVE_INFINITY;
 
   constructor(deps: Deps) {
     this.#deps = deps;
   }
+
+  readonly #onError = (error: unknown): void => {
+    const { message: problem, details } = toMusterError(error);
+    this.#deps.log?.info('a batch of files failed; transferring them separately', {
+      problem,
+      details,
+    });
+  };
 
   async #download(batch: readonly Waiting<Download, Buffer>[]): Promise<void> {
     const byHash = Map.groupBy(batch, ({ sha256 }) => sha256);
@@ -117,7 +129,10 @@ export class BlobBatches {
   }
 }
 
-/** @param gather Awaited before a batch that is not full. */
+/**
+ * @param gather Awaited before a batch that is not full.
+ * @param send It must not reject.
+ */
 function batched<Transfer extends { readonly sizeBytes: number }, Result>(
   gather: () => Promise<unknown>,
   send: (batch: readonly Waiting<Transfer, Result>[]) => Promise<void>,
@@ -133,7 +148,7 @@ function batched<Transfer extends { readonly sizeBytes: number }, Result>(
       const batch = nextBatch();
       if (batch.length === 0) break;
       waiting.splice(0, batch.length);
-      await succeeds(send(batch));
+      await send(batch);
       for (const transfer of batch) transfer.resolve(undefined);
     }
     senderCount -= 1;

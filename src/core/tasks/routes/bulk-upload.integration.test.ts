@@ -1,4 +1,5 @@
 /** Tests of the requests and reads with which a client exchanges files with a real controller. */
+
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
 import { mkdtemp, readdir, readFile, stat, utimes, writeFile } from 'node:fs/promises';
@@ -13,6 +14,9 @@ import { uploadFiles } from '../../../client/upload-files.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { TestWorker } from '../../../daemon/testing/worker.ts';
 import { writeBlobBatch } from '../../../domain/tasks/blob-batch.ts';
+import { createSystemClock } from '../../../lib/system/clock.ts';
+import { HttpsControllerFiles } from '../../../platform/link/controller-client.ts';
+import { FileBlobs } from '../../task-files/blob-store.ts';
 
 const { cluster, client: http } = await startCluster();
 const key = await cluster.key('submitter');
@@ -66,6 +70,28 @@ test('100 small files take two requests, and one if the cluster has them', async
   assert.deepEqual(await upload(names), { hashes, requests: ['missingBlobs', 'putBlobBatch'] });
   for (const sha256 of hashes) assert.equal(hash('sha256', await stored(sha256)), sha256);
   assert.deepEqual(await upload(names), { hashes, requests: ['missingBlobs'] });
+});
+
+test('a node downloads small inputs in a batch', async (t) => {
+  const { write, upload, cacheDirectory } = await setup(t);
+  const hashes = await Promise.all([write('a', 10), write('b', 10)]);
+  await upload(['a', 'b']);
+  const joined = await cluster.join('batcher');
+  const [host = '', port] = cluster.controller.https.split(':');
+  const clock = createSystemClock();
+  const files = new HttpsControllerFiles({
+    clock,
+    // Only a separate download would need the cache, which does not exist.
+    cache: new FileBlobs(cacheDirectory, clock),
+    credentials: () => joined.credentials,
+    target: () => ({ nodeId: cluster.controller.id, host, port: Number(port) }),
+  });
+  t.after(() => files.stop());
+  const contents = await Promise.all(hashes.map((sha256) => files.readBlob(sha256, 10)));
+  assert.deepEqual(
+    contents.map((content) => hash('sha256', content)),
+    hashes,
+  );
 });
 
 test('a new large file is sent once without a hash pass, and is not read again', async (t) => {
