@@ -1,7 +1,7 @@
 /** The ordered list of attempt hooks. See src/core/worker/node/attempt-hook.ts. */
 
 import { regionInputsHook, regionOutputsHook } from '../../apps/memory/attempt-hook.ts';
-import { secretsHook } from '../../apps/secrets/attempt-hook.ts';
+import { fetchSecrets, secretsHook } from '../../apps/secrets/attempt-hook.ts';
 import { startBarrierHook } from '../../core/tasks/arrays/attempt-hook.ts';
 import { checkpointHook } from '../../core/tasks/checkpoints/attempt-hook.ts';
 import { taskInputsHook } from '../../core/tasks/pipelines/attempt-hook.ts';
@@ -80,7 +80,7 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     ...(deps.slurmHook ? [deps.slurmHook] : []),
     ...(deps.coordinatorHook ? [deps.coordinatorHook] : []),
     stdinHook(deps),
-    healthHook(deps),
+    healthHook({ ...deps, fetchSecrets: (assignment) => fetchSecrets(deps.link, assignment) }),
     progressHook(deps),
     // Before the shortages of the machine, which would misread its kills.
     gpusHook(deps),

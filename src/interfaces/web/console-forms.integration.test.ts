@@ -180,7 +180,11 @@ test('a secret from .env appears in no response, and keeps a value that has repl
     'compose.yaml': JSON.stringify({
       services: {
         db: { command: ['db'], ...db },
-        web: { command: ['web'], environment: ['TITLE', 'URL=postgres://app:${PW}@db/x'] },
+        web: {
+          command: ['web', '--password=${PW}'],
+          environment: ['TITLE', 'URL=postgres://app:${PW}@db/x'],
+          healthcheck: { test: 'check -p ${PW}' },
+        },
       },
       secrets: { pw: { environment: 'PW' } },
     }),
@@ -218,7 +222,9 @@ test('a secret from .env appears in no response, and keeps a value that has repl
 
   await deploy({ name: 'shop', node: 'nas', files });
   const { spec } = await call('GET', 'services/shop-web');
-  assert.deepEqual([spec.env, Object.values(spec.secrets)], [{ TITLE: 'Old' }, ['URL']]);
+  assert.deepEqual(spec.env, { TITLE: 'Old' });
+  assert.deepEqual(spec.command, ['web', '$(MUSTER_SECRET_COMMAND_1)']);
+  assert.ok(Object.values(spec.secrets).includes('URL'));
 
   await call('POST', 'secrets', { name: 'shop_pw', value: 'Rotated55' });
   assert.match(await edit('Old', 'New'), /shop_pw was replaced in the cluster/);

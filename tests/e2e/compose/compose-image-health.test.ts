@@ -29,7 +29,13 @@ describe('the health check and the volumes of an image', () => {
     bed = created;
   });
 
-  async function start(name: string, runtime: string, archive: string, db: object) {
+  async function start(
+    name: string,
+    runtime: string,
+    archive: string,
+    db: object,
+    secrets?: object,
+  ) {
     const node = await bed.node(name);
     await serveImage(node.machine, archive);
     const env = (await runtimes[runtime]?.(node.machine)) ?? {};
@@ -38,9 +44,41 @@ describe('the health check and the volumes of an image', () => {
     await node.up({ env });
     await untilOnline(node, 1);
     const file = join(bed.directory, `${name}.yaml`);
-    await writeFile(file, JSON.stringify({ name: 'shop', services: { db, app } }));
+    await writeFile(file, JSON.stringify({ name: 'shop', services: { db, app }, secrets }));
     return { node, env, file, deploy: ['deploy', '-f', file] };
   }
+
+  test('a command and a check get a secret that the spec hides, also after a daemon restart', async (t) => {
+    if (!needsBusybox(t)) return;
+    await writeFile(join(bed.directory, '.env'), 'PW=Hunter2Secret\n');
+    const db = {
+      ...base,
+      command: ['sh', '-c', 'echo "$$0" >/etc/given; sleep 1000', '${PW}'],
+      healthcheck: {
+        test: ['CMD', 'grep', '-x', '${PW}', '/etc/given'],
+        interval: '500ms',
+        retries: 1,
+      },
+    };
+    const secrets = { pw: { environment: 'PW' } };
+    const { node, env, deploy } = await start('secret', 'runc', await makeImage(t), db, secrets);
+    const shown = () => node.expect('services', 'show', 'shop-db', '--format', 'json');
+    const inside = (script: string) => node.expect('attach', 'shop-db', '--', 'sh', '-c', script);
+    const untilReady = (count: number) =>
+      until(`${count} replicas are ready`, async () => JSON.parse(await shown()).ready === count);
+    await node.expect(...deploy);
+    assert.match(await inside('cat /etc/given'), /^Hunter2Secret/);
+    assert.doesNotMatch(await shown(), /Hunter2/);
+    await inside('mv /etc/given /etc/away');
+    await untilReady(0);
+    await node.kill();
+    await node.up({ env });
+    await until('the database is reachable', () =>
+      inside('mv /etc/away /etc/given').then(() => true),
+    );
+    await untilReady(1);
+    await node.powerOff();
+  });
 
   for (const runtime of Object.keys(runtimes)) {
     test(`work with ${runtime}, also after a daemon restart and an update`, {

@@ -1,11 +1,12 @@
 /**
  * Keeps the values of a project's secrets out of its specs, which plans, histories and editors show. A
- * variable that contains such a value, like a database URL, is delivered as a secret of its own.
+ * variable or an argument that contains such a value, like a database URL, becomes a secret of its own.
  */
 
 import { crc32 } from 'node:zlib';
 import { secretLengthMin } from '../../../domain/changes/field-diff.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { secretWordAt } from '../../../domain/tasks/secret-words.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import type { Scope } from './translate/draft.ts';
 
@@ -30,8 +31,9 @@ function secretNameOf(service: string, variable: string): string {
 }
 
 /**
- * Turns the variables that contain one of the values into secrets, and returns the names of those.
- * @param existing The project's secrets. A variable stays one, because a request may withhold the values.
+ * Turns the variables and the words of commands that contain one of the values into secrets, and returns the
+ * names of those.
+ * @param existing The project's secrets. A text stays one, because a request may withhold the values.
  */
 export function protectVariables(
   scope: Scope,
@@ -39,29 +41,40 @@ export function protectVariables(
   existing: readonly string[],
 ): ReadonlySet<string> {
   const names = new Set<string>();
-  const isSecret = (text: string) => values.some((value) => text.includes(value));
+  const isSecret = (text: string): boolean => values.some((value) => text.includes(value));
   for (const { name: service, spec, at } of scope.drafts.values()) {
-    const moved = Object.entries(spec.env ?? {}).filter(
-      ([variable, text]) =>
-        (isSecret(text) || existing.includes(secretNameOf(service, variable))) &&
-        /^[A-Za-z_]\w*$/.test(variable) &&
-        new TextEncoder().encode(text).length <= serviceLimits.secretBytesMax,
-    );
-    for (const [variable, text] of moved) {
+    /** Returns whether the text is now the value of a secret for this variable. */
+    const protect = (variable: string, text: string): boolean => {
       const name = secretNameOf(service, variable);
-      const { [variable]: _moved, ...env } = spec.env ?? {};
-      spec.env = env;
+      if (!isSecret(text) && !existing.includes(name)) return false;
+      if (
+        !/^[A-Za-z_]\w*$/.test(variable) ||
+        new TextEncoder().encode(text).length > serviceLimits.secretBytesMax
+      ) {
+        if (isSecret(text))
+          at.problem(
+            `${variable} contains the value of a secret, but is too long or has an unusual name, so it cannot be hidden`,
+          );
+        return false;
+      }
       spec.secrets = { ...spec.secrets, [name]: variable };
       scope.secrets.set(name, text);
       names.add(name);
-    }
-    const { command, entrypoint = [], health, env = {} } = spec;
-    if (
-      [...command, ...entrypoint, ...(health?.command ?? []), ...Object.values(env)].some(isSecret)
-    )
-      at.note(
-        'its command or health check contains the value of a secret, which everyone who can read the service then sees; pass the value in a variable, and write $$VARIABLE in a shell command',
-      );
+      return true;
+    };
+    // The node must know the program, whose name equals a secret only by chance.
+    const protectWords = (place: string, words: readonly string[]): string[] =>
+      words.map((text, index) => {
+        const { variable, word } = secretWordAt(`${place}_${index}`);
+        const isProgram = index === 0 && spec.image === undefined;
+        return !isProgram && protect(variable, text) ? word : text;
+      });
+    const { env, command, entrypoint, health } = spec;
+    if (env) spec.env = Object.fromEntries(Object.entries(env).filter((it) => !protect(...it)));
+    spec.command = protectWords('COMMAND', command);
+    if (entrypoint) spec.entrypoint = protectWords('ENTRYPOINT', entrypoint);
+    if (health?.command)
+      spec.health = { ...health, command: protectWords('HEALTH', health.command) };
   }
   return names;
 }

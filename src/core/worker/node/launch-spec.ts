@@ -11,6 +11,7 @@ import { shareVariables } from '../../../domain/tasks/gpu-variables.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { progressFile, uploadsDirectory } from '../../../domain/tasks/mount-points.ts';
 import { interfaceVariables, peersOf, rankVariables } from '../../../domain/tasks/multi-node.ts';
+import { withSecretCommand } from '../../../domain/tasks/secret-words.ts';
 import { setupVariables } from '../../../domain/tasks/setup.ts';
 import type { Launch } from '../../../execution/ports.ts';
 import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
@@ -70,7 +71,8 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
     request.network !== 'none' && isSandboxed(isolationLevel) && (await deps.clusterAccess());
   const network = isSandboxed(isolationLevel) ? request.network : 'host';
   const proxy = network === 'none' ? {} : await deps.proxyEnv?.(assignment, network === 'host');
-  const launch = processSpecOf(deps, request, image);
+  const unsealed = secrets && { ...assignment, spec: withSecretCommand(spec, secrets) };
+  const launch = processSpecOf(deps, unsealed ? { ...request, assignment: unsealed } : request, image);
   return {
     ...launch,
     env: {

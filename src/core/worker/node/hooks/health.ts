@@ -5,6 +5,7 @@
  * a time.
  */
 
+import type { Assignment } from '../../../../domain/tasks/assignment.ts';
 import {
   applyProbe,
   awaitingProbe,
@@ -18,6 +19,11 @@ import {
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { type Listeners, listenersText } from '../../../../domain/tasks/listeners.ts';
 import { firstTcpPortName, reportsReadiness } from '../../../../domain/tasks/port-spec.ts';
+import {
+  hasSecretWords,
+  type SecretValues,
+  withSecretWords,
+} from '../../../../domain/tasks/secret-words.ts';
 import type { Driver } from '../../../../execution/ports.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import type { LocalPorts } from '../../../../lib/ports/network.ts';
@@ -29,19 +35,28 @@ interface Deps {
   readonly ports: LocalPorts;
   readonly driver: Pick<Driver, 'check' | 'imageCheck'>;
   readonly frozen?: FrozenAttempts;
+  fetchSecrets(assignment: Assignment): Promise<SecretValues | undefined>;
 }
 
 export function healthHook(deps: Deps): AttemptHook {
+  /** The secrets of the launches, because a replica can restart without the controller. */
+  const launched = new WeakMap<Assignment, SecretValues>();
   return {
     name: 'health',
+    async prepare({ assignment }, { secrets }) {
+      if (secrets) launched.set(assignment, secrets);
+      return undefined;
+    },
     started(attempt) {
-      if (reportsReadiness(attempt.assignment.spec)) new HealthWatch(deps, attempt).start();
+      const { assignment } = attempt;
+      if (reportsReadiness(assignment.spec))
+        new HealthWatch(deps, attempt, launched.get(assignment)).start();
     },
   };
 }
 
-/** Delay before the health check of the image is requested again from a driver that failed. */
-const imageCheckRetryMs = 1000;
+/** Delay before the health check of the image, or the secrets, are requested again after a failure. */
+const requestRetryMs = 1000;
 const frozenRetryMs = 250;
 /** The frequent probes of a normal start do not read the kernel's socket tables, which takes milliseconds. */
 const listenersAfterMs = 3000;
@@ -56,13 +71,16 @@ class HealthWatch {
    */
   readonly #startedMs: number;
   #settings: Settings;
+  /** Undefined for an adopted attempt, until its check needs them. */
+  #secrets: SecretValues | undefined;
   #lacksCheck = false;
   #health: Health = unknownHealth;
   #listening: Listeners | undefined;
   #cancelProbe: () => void = () => {};
 
-  constructor(deps: Deps, attempt: StartedAttempt) {
+  constructor(deps: Deps, attempt: StartedAttempt, secrets: SecretValues | undefined) {
     this.#deps = deps;
+    this.#secrets = secrets;
     this.#attempt = attempt;
     this.#startedMs = deps.clock.now();
     this.#settings = healthSettings(attempt.assignment.spec);
@@ -83,7 +101,7 @@ class HealthWatch {
     const check = await driver.imageCheck({ taskId, attempt }).catch(() => undefined);
     if (this.#attempt.finished.aborted) return;
     if (check === undefined) {
-      this.#cancelProbe = clock.after(imageCheckRetryMs, () => void this.#useImageCheck(ageMs));
+      this.#cancelProbe = clock.after(requestRetryMs, () => void this.#useImageCheck(ageMs));
       return;
     }
     this.#settings = healthSettings(spec, check);
@@ -139,6 +157,18 @@ class HealthWatch {
     return all.slice(0, taskLimits.reportedListenersMax);
   }
 
+  /** Probes once the controller has sent the secrets. Never rejects. */
+  async #fetchSecrets(): Promise<void> {
+    const { assignment, finished } = this.#attempt;
+    this.#secrets = await this.#deps.fetchSecrets(assignment).then(
+      (secrets) => secrets ?? {},
+      () => undefined,
+    );
+    if (finished.aborted) return;
+    const delayMs = this.#secrets ? 0 : requestRetryMs;
+    this.#cancelProbe = this.#deps.clock.after(delayMs, () => void this.#probe());
+  }
+
   /** Runs one probe and schedules the next. Never rejects. */
   async #probe(): Promise<void> {
     const { taskId, attempt, spec, ports = {} } = this.#attempt.assignment;
@@ -147,6 +177,7 @@ class HealthWatch {
     const port = ports[name] ?? 0;
     const { ports: ownPorts, driver, clock } = this.#deps;
     const { command, http, timeout_ms: timeoutMs } = settings;
+    if (this.#secrets === undefined && hasSecretWords(command)) return await this.#fetchSecrets();
     using watch = this.#deps.frozen?.watch(`${taskId}.${attempt}`);
     const postponeIfFrozen = () => {
       if (watch?.wasFrozen)
@@ -156,7 +187,11 @@ class HealthWatch {
     if (postponeIfFrozen()) return;
     const check = () =>
       command
-        ? driver.check({ taskId, attempt }, command, timeoutMs)
+        ? driver.check(
+            { taskId, attempt },
+            withSecretWords(command, this.#secrets ?? {}),
+            timeoutMs,
+          )
         : ownPorts.probe(port, timeoutMs, http);
     const found =
       settings.problem ??
