@@ -15,7 +15,7 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .option('-v, --volumes', 'also delete the volumes of a project')
     .option('--force', 'like --yes, and first cancel your running tasks')
-    .option('--accept-loss', 'also delete results that have never been fetched')
+    .option('--accept-loss', 'also delete unfetched results, and the data of a service')
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await actions()).remove));
   leaf(program, 'scale <name=replicas...>', 'set the number of replicas of services', [

@@ -97,7 +97,6 @@ const generators: Readonly<Record<string, (step: Step) => object>> = {
   'POST /services/{id}/stop': none,
   'POST /services/{id}/start': none,
   'DELETE /services/{id}': none,
-  'DELETE /services/{id}/files': none,
   'POST /secrets': ({ by, slot }) => ({ name: nameOf('secret', slot), value: by.name }),
   'DELETE /secrets/{id}': none,
   'POST /grants': (step) => ({

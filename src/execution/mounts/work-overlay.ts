@@ -26,8 +26,8 @@ import { OpenedPaths } from './opened-paths.ts';
 export const accountsDirectory = 'accounts';
 const recordName = 'trees.json';
 const recordBytesMax = 64 << 10;
-/** `redirect_dir` lets a task rename a directory of a tree. The others override the kernel's defaults. */
-const overlayOptions = 'redirect_dir=on,index=off,metacopy=off';
+/** These override the kernel's defaults. */
+const overlayOptions = 'index=off,metacopy=off';
 const userNamespacesMax = 128;
 
 /** The namespaces that present the `files` user as another uid. Creating one starts a process. */
@@ -47,13 +47,14 @@ export function accountPathOf(account = ''): string {
  */
 export async function mountWork(
   attemptsDirectory: string,
-  launch: Pick<Launch, 'directory' | 'account' | 'trees' | 'watchedTree'>,
+  launch: Pick<Launch, 'directory' | 'account' | 'trees' | 'watchedTree' | 'replica'>,
   uid: number,
 ): Promise<void> {
   const { directory, account, trees = [], watchedTree } = launch;
   using root = Directory.open(attemptsDirectory);
   using cache = root.openDirectory(`${accountPathOf(account)}/trees`);
-  await mountOn(directory, cache, trees, uid);
+  // A replica keeps only the upper layer, so it must move a directory by copying it, as in Docker.
+  await mountOn(directory, cache, trees, uid, launch.replica ? 'off' : 'on');
   if (watchedTree === undefined) return;
   using attempt = Directory.open(directory);
   using work = attempt.openDirectory('work');
@@ -62,7 +63,14 @@ export async function mountWork(
   openedPaths.start(directory, work, tree, `${accountPathOf(account)}/${watchedTree}`);
 }
 
-async function mountOn(directory: string, cache: Directory, trees: readonly string[], uid: number) {
+/** @param redirects Whether the task can rename a directory of a tree. */
+async function mountOn(
+  directory: string,
+  cache: Directory,
+  trees: readonly string[],
+  uid: number,
+  redirects: 'on' | 'off',
+) {
   using attempt = Directory.open(directory);
   await attempt.makeDirectory('overlay', 0o700);
   // Clear the inherited setgid bit, which the overlay would pass on to the task's directories.
@@ -82,7 +90,8 @@ async function mountOn(directory: string, cache: Directory, trees: readonly stri
   const layers = openTrees(held, held.use(Directory.open(lower)), trees);
   // Without `volatile`, unmounting would flush the node's whole file system.
   const upper = `upperdir=${open('overlay/upper')},workdir=${open('overlay/state')},volatile`;
-  mountOverlay(join(directory, 'work'), `lowerdir=${layers.join(':')},${upper},${overlayOptions}`);
+  const options = `redirect_dir=${redirects},${overlayOptions}`;
+  mountOverlay(join(directory, 'work'), `lowerdir=${layers.join(':')},${upper},${options}`);
 }
 
 /** Whether the attempt's `work/` is an overlay, or was one when the machine stopped. */
@@ -122,7 +131,7 @@ export function mountView(
 ): void {
   using held = new DisposableStack();
   const layers = [pathOf(work), ...openTrees(held, cache, trees)];
-  mountOverlay(target, `lowerdir=${layers.join(':')},${overlayOptions}`);
+  mountOverlay(target, `lowerdir=${layers.join(':')},redirect_dir=on,${overlayOptions}`);
 }
 
 /** Tests whether attempts can have overlays: Linux 5.19, a suitable file system, and the right to mount. */
@@ -142,7 +151,7 @@ export async function canMountTrees(attemptsDirectory: string): Promise<boolean>
       await root.makeDirectory(`${probe}/${path}`, 0o700);
     await root.chownTree(`${probe}/trees`, serviceUids.files);
     using cache = root.openDirectory(`${probe}/trees`);
-    await mountOn(directory, cache, ['tree'], serviceUids.daemon);
+    await mountOn(directory, cache, ['tree'], serviceUids.daemon, 'on');
     // The kernel turns `redirect_dir` off if the file system has no extended attributes.
     await root.rename(`${probe}/work/directory`, `${probe}/work/renamed`);
     return root.stat(`${probe}/work/renamed`)?.uid === serviceUids.daemon;

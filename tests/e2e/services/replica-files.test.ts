@@ -69,10 +69,27 @@ describe('the files of a service’s replicas', () => {
     assert.doesNotMatch(volumes, /logs-files-/);
   });
 
-  test('an image keeps its whole writable layer across a crash', async () => {
-    const script = 'echo row >>/tmp/rows; [ $(wc -l </tmp/rows) = 2 ] && exec sleep 900';
+  test('an image keeps its whole writable layer across a crash, and a restart with data', async () => {
+    const script =
+      'echo row | tee -a /tmp/rows db; [ $(wc -l </tmp/rows) -gt 1 ] && exec sleep 900';
     await deploy('layer', script, '--image', image, '--detach');
     await untilRead('layer', '/tmp/rows', 'row\nrow\n');
+    await until('it holds data', async () => (await show('layer')).storage === 'stateful');
+    await expect('services', 'restart', 'layer');
+    for (const path of ['/tmp/rows', 'db']) await untilRead('layer', path, 'row\n'.repeat(3));
+  });
+
+  test('a directory of inputs that the service has renamed is data', async () => {
+    const { main, project } = cluster();
+    const script = '[ -e renamed ] || mv lib renamed; exec sleep 900';
+    for (const version of ['V=1', 'V=2']) {
+      const flags = ['--sync', '--grace', '1s', '--env', version, '--', 'sh', '-c', script];
+      const { exitCode, stderr } = await main.muster(['deploy', 'mover', ...flags], {
+        cwd: project,
+      });
+      assert.equal(exitCode, 0, stderr);
+      await untilRead('mover', 'renamed/code', 'code');
+    }
   });
 
   test('the files that an earlier build has kept become a volume', async () => {

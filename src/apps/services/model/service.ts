@@ -193,10 +193,10 @@ export function containerIdOf(
   return `${service.id}-${containerGenerationOf(version)}`;
 }
 
-/** Like `containerIdOf`, for any other service with an image. Each version has its own. */
+/** Like `containerIdOf`, for any other service with an image. */
 function layerIdOf(service: ServiceRecord, version: ServiceVersion = service): string | undefined {
   if (version.spec.image === undefined || containerIdOf(service, version)) return undefined;
-  return `${service.id}-${version.generation}`;
+  return `${service.id}-${containerGenerationOf(version)}`;
 }
 
 /** The current containers, and those to which an update may still roll back. */
@@ -336,7 +336,8 @@ export function withNewVersion(
   keepsContainers = isSame(service, { ...service, spec, image }),
 ): ServiceRecord {
   // A replica that starts beside the old one cannot have its files.
-  const isKept = keepsContainers && service.member?.isStopFirst && service.replicas <= 1;
+  const isStopFirst = service.member?.isStopFirst ?? service.dataVolume !== undefined;
+  const isKept = keepsContainers && isStopFirst && service.replicas <= 1;
   const generation = service.lastGeneration + 1;
   return {
     ...service,

@@ -10,7 +10,7 @@ import {
   replicaWorkdirOf,
   systemDirectories,
 } from '../../images/workdir-files.ts';
-import type { Launch } from '../../ports.ts';
+import type { ImageWorkdir, Launch } from '../../ports.ts';
 import { containerIdOf } from '../runc/model/id-ranges.ts';
 import type { Engine } from './engine.ts';
 
@@ -43,15 +43,15 @@ export async function restoreWorkdirChanges(
   const { workdir, ignored } = kept;
   using attempt = Directory.open(launch.directory);
   await attempt.makeDirectory(replicaDirectory, 0o755);
-  if (!(await kept.restore({ path: replicaDirectory, ignored }))) return workdir;
   const isRoot = process.getuid?.() === 0;
-  if (isRoot) {
-    // An entry belongs to root if its owner is unknown.
-    const user = await findUser();
-    await attempt.changeTree(replicaDirectory, ({ uid, gid }) =>
-      uid === 0 ? user : { uid: containerIdOf(uid, user.uid), gid: containerIdOf(gid, user.gid) },
-    );
-  }
+  const user = isRoot ? await findUser() : undefined;
+  // An entry belongs to root if its owner is unknown.
+  const ownerOf: ImageWorkdir['ownerOf'] =
+    user &&
+    (({ uid, gid }) =>
+      uid === 0 ? user : { uid: containerIdOf(uid, user.uid), gid: containerIdOf(gid, user.gid) });
+  const place = { path: replicaDirectory, ignored, ...(ownerOf && { ownerOf }) };
+  if (!(await kept.restore(place))) return workdir;
   // `--archive` gives every entry to the container's user.
   const source = `${join(launch.directory, replicaDirectory)}/.`;
   await engine.request(['cp', `--archive=${!isRoot}`, source, `${name}:${workdir}`]);
