@@ -214,7 +214,7 @@ const rowsFor = (text: string) => Math.min(12, Math.max(3, text.split('\n').leng
 /** Explains an environment file that holds a secret. */
 function hintFor({ stored }: ProjectForm, name: string): string | undefined {
   if (stored?.masked_files?.[name] !== undefined)
-    return `A line with ${hiddenValue} keeps its secret value unless you replace it.`;
+    return `A line with ${hiddenValue} keeps its value unless you replace it. That value is a secret, or contains one.`;
   return stored?.withheld?.files?.includes(name)
     ? 'The file holds a secret, so it cannot be shown. Text that you enter replaces the whole file.'
     : undefined;

@@ -85,7 +85,10 @@ function Content({ project }: ProjectProps) {
   const { name, node, services } = project;
   const { data, error, refresh } = useEndpoint('GET /application-backups');
   const backups = data.value?.filter((it) => it.name === name);
-  const tab = query.value.get('tab') ?? 'log';
+  const isShown = (key: string): boolean =>
+    mayManage(project) || (key !== 'edit' && key !== 'history');
+  const wanted = query.value.get('tab') ?? 'log';
+  const tab = isShown(wanted) ? wanted : 'log';
   const member = services.find(({ key }) => key === query.value.get('service'));
   const tabBar = useRef<HTMLElement>(null);
   // Below many services, or on a phone, the tab that a link opens would be off screen.
@@ -110,7 +113,7 @@ function Content({ project }: ProjectProps) {
       <Services project={project} />
       <nav ref={tabBar} class="tabs" aria-label="Project details">
         {tabs
-          .filter(([key]) => mayManage(project) || (key !== 'edit' && key !== 'history'))
+          .filter(([key]) => isShown(key))
           .map(([key, label]) => (
             <a key={key} href={tabHref(key)} aria-current={tab === key && !member}>
               {label}

@@ -50,7 +50,8 @@ export function ServicePanel({ name }: { readonly name: string }) {
     );
   }
   const { state, reason, ready, replicas, url, version, failure, image, tasks = [] } = service;
-  const tab = query.value.get('tab') ?? 'replicas';
+  const shownTabs = tabs.filter(([key]) => mayManage(service) || !ownerTabs.has(key));
+  const [tab] = shownTabs.find(([key]) => key === query.value.get('tab')) ?? tabs[0];
   return (
     <Panel title={service.name} subtitle={<State state={state} />}>
       {reason === null || service.problems.length > 0 ? null : (
@@ -117,17 +118,15 @@ export function ServicePanel({ name }: { readonly name: string }) {
         ]}
       />
       <nav class="tabs" aria-label="Service details">
-        {tabs
-          .filter(([key]) => mayManage(service) || !ownerTabs.has(key))
-          .map(([key, label]) => (
-            <a
-              key={key}
-              href={`${location.pathname}${search({ tab: key })}`}
-              aria-current={tab === key}
-            >
-              {label}
-            </a>
-          ))}
+        {shownTabs.map(([key, label]) => (
+          <a
+            key={key}
+            href={`${location.pathname}${search({ tab: key })}`}
+            aria-current={tab === key}
+          >
+            {label}
+          </a>
+        ))}
       </nav>
       {tab === 'replicas' ? <Replicas tasks={tasks} hasShell={mayManage(service)} /> : null}
       {tab === 'charts' ? <ServiceCharts service={service} /> : null}

@@ -26,7 +26,8 @@ export function TaskLog({
   /** Null follows the current attempt and any later ones. */
   readonly attempt: string | null;
 }) {
-  const { log, progress, problem } = useTaskLog(taskId, attempt);
+  const tries = useSignal(0);
+  const { log, progress, problem } = useTaskLog(taskId, attempt, tries.value);
   const [level, label] = progressLabels[progress.value];
   return (
     <section class="log" aria-label="Log">
@@ -47,6 +48,11 @@ export function TaskLog({
           <Verdict level={level}>{label}</Verdict>
           {progress.value === 'failed' && problem.value !== undefined && `: ${problem.value}`}
         </span>
+        {progress.value === 'failed' && (
+          <button type="button" onClick={() => (tries.value += 1)}>
+            Try again
+          </button>
+        )}
       </LogView>
     </section>
   );
@@ -54,10 +60,11 @@ export function TaskLog({
 
 type LogProgress = 'connecting' | 'live' | 'lost' | 'ended' | 'failed';
 
-/** Streams a task's log. */
+/** Streams a task's log, and begins again when `tries` changes. */
 function useTaskLog(
   taskId: string,
   attemptNumber: string | null,
+  tries: number,
 ): {
   readonly log: LogLines;
   readonly progress: Signal<LogProgress>;
@@ -97,6 +104,6 @@ function useTaskLog(
         progress.value = 'failed';
       },
     });
-  }, [taskId, attemptNumber]);
+  }, [taskId, attemptNumber, tries]);
   return { log: transcript.current.lines, progress, problem };
 }

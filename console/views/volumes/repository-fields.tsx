@@ -73,6 +73,8 @@ export function useRepository(
 
   /** Stores the credentials that were typed, and sends a request with their names. */
   async function send<Result>(request: (options: RepositoryOptions) => Promise<Result>) {
+    if (isDirectory && !address.value.trim().startsWith('/'))
+      throw invalidField(purpose, { details: 'the directory must begin with /' });
     if (needed.some((it) => it.isRepeated && it.typed.value !== repeated.value))
       throw invalidField('repeated', { details: 'the passwords differ' });
     await typedSecrets.discard();

@@ -2,6 +2,7 @@
 
 import { useSignal } from '@preact/signals';
 import type { VolumeView } from '../../../src/client/client.ts';
+import { invalidField } from '../../../src/lib/errors.ts';
 import { call, request } from '../../api/api.ts';
 import { mayManage, maySubmit } from '../../api/identity.ts';
 import { useEndpoint } from '../../api/live.ts';
@@ -21,7 +22,12 @@ import { RestoreDialog } from './restore-dialog.tsx';
 import { BackupState } from './volume-backups.tsx';
 import { Replications } from './volume-replication.tsx';
 
-const archivePath = (name: string) => `/volumes/${encodeURIComponent(name)}/archive`;
+function archivePath(name: string): string {
+  // A browser would resolve these within the URL.
+  if (name === '.' || name === '..')
+    throw invalidField('id', { details: 'the name must begin with a letter or a digit' });
+  return `/volumes/${encodeURIComponent(name)}/archive`;
+}
 
 function operationText({ operation }: VolumeView): string {
   if (operation === null) return '–';
@@ -152,9 +158,11 @@ const emptyArchive = () => new Blob([new Uint8Array(1024)]);
 function Create({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const node = useSignal('');
-  const create = () => {
+  const create = async () => {
     const query = new URLSearchParams({ node: node.value.trim() });
-    return call('PUT', `${archivePath(name.value.trim())}?${query}`, { file: emptyArchive() });
+    return await call('PUT', `${archivePath(name.value.trim())}?${query}`, {
+      file: emptyArchive(),
+    });
   };
   return (
     <Confirm title="Create volume" action="Create" onClose={onClose} onConfirm={create}>
@@ -171,12 +179,16 @@ function Import({ onClose }: { readonly onClose: () => void }) {
   const file = useSignal<File | undefined>(undefined);
   const replace = useSignal(false);
   const stop = useSignal(false);
-  const send = () => {
+  const send = async () => {
     const query = `?${new URLSearchParams({
       ...(node.value !== '' && { node: node.value }),
       ...(replace.value && { replace: 'true', stop: String(stop.value) }),
     })}`;
-    return call('PUT', archivePath(name.value) + query, file.value ? { file: file.value } : {});
+    return await call(
+      'PUT',
+      archivePath(name.value) + query,
+      file.value ? { file: file.value } : {},
+    );
   };
   return (
     <Confirm

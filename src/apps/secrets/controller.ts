@@ -127,7 +127,7 @@ export class Secrets {
     if (backup !== undefined)
       throw new MusterError('CONFLICT', `the secret ${name} is in use`, {
         details: `the snapshots of ${backup} cannot be read without it`,
-        suggestion: `keep a copy of its value, and first run: muster backup ${backup} --off`,
+        suggestion: `keep a copy of its value, and first turn off that backup, on the Backups page or with: muster backup ${backup} --off`,
       });
     const [user] = this.usersOf(name);
     // A secret that is in use must not be removed: another user could create a secret with the same

@@ -3,7 +3,7 @@
 import { type ApiRole, apiRoles } from '../../domain/roles.ts';
 import { isPrivateWork, type Sharing } from '../../domain/tasks/privacy.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { MusterError, reworded } from '../../lib/errors.ts';
 import { type Owned, ownedBy } from '../../lib/principals.ts';
 import {
   type AuthenticatedCaller,
@@ -53,7 +53,15 @@ export class Authoriser {
     const { principal } = caller;
     const isEnough = (role: ApiRole) =>
       this.may({ principal: { ...principal, role } }, action, ...facts);
-    throw permissionDenied(principal, apiRoles.find(isEnough) ?? 'admin');
+    const denied = permissionDenied(principal, apiRoles.find(isEnough) ?? 'admin');
+    const [{ owner, ownerId } = {}] = facts as readonly (Partial<Owned> | undefined)[];
+    const isForOwner =
+      owner !== undefined &&
+      ownerId !== undefined &&
+      this.may(this.ownerOf({ owner, ownerId, createdAt: 0 }, principal.role), action, ...facts);
+    throw isForOwner
+      ? reworded(denied, { suggestion: `ask its owner, ${owner}, or an admin to do it` })
+      : denied;
   }
 
   /** Whether the caller may read more than the summary of work. */

@@ -202,7 +202,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
           : 'which starts empty';
     const text = isSnapshot
       ? 'so a copy is mounted, which each deployment renews'
-      : `so it becomes the volume ${name}, ${content}. To use a directory of the node instead, an admin can deploy there or pass --node-directory`;
+      : `so it becomes the volume ${name}, ${content}. To use a directory of the node instead, an admin can mount its absolute path, or pass --node-directory to muster deploy`;
     reports.push(() => at.note(`${shown(path)} is not shared on the node, ${text}`));
   }
 

@@ -78,7 +78,13 @@ export class ResticErrors {
     const failure = toMusterError(error);
     if (failure.code !== 'CONFLICT') return error;
     const details = failure.details?.replaceAll(/\s*\n\s*/g, '; ');
-    return reworded(error, { ...(details && { details }), ...(code && { reason: { code } }) });
+    return reworded(error, {
+      ...(code === 'wrong_repository_password' && {
+        message: "the repository's password is wrong",
+      }),
+      ...(details && { details }),
+      ...(code && { reason: { code } }),
+    });
   }
 }
 
