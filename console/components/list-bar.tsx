@@ -50,7 +50,7 @@ export function ListBar<Row>({
       <button
         type="button"
         class="wide"
-        disabled={isBusy}
+        disabled={isBusy || problem !== null}
         onClick={() => void run(async () => exportCsv(name, view, columns, await allRows()))}
         title="Export all matching rows as CSV"
       >

@@ -31,3 +31,12 @@ test('{} without values, and a file among the packages, are errors at their fiel
   const fields = [elementsOf(form), specOf(form)].map((result) => !result.ok && result.field);
   assert.deepEqual(fields, ['items', 'packages']);
 });
+
+test('a single task cannot have {}, unless it is quoted or its program replaces it', () => {
+  const isValid = (command) => elementsOf({ ...emptyForm, command }).ok;
+  assert.deepEqual(['echo value={}', "echo '{}'", 'find . -exec wc {} +'].map(isValid), [
+    false,
+    true,
+    true,
+  ]);
+});

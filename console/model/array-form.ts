@@ -60,6 +60,11 @@ export function elementsOf(form: TaskForm, original: Elements = {}): Parsed<Elem
   }
   if (array && lines.length === 0 && form.times === elementFieldsOf(original).times)
     return valid({ array });
+  if (isSingle && !isEach && awaitsValues(form.command))
+    return invalid(
+      'items',
+      'enter the values for {}; to pass the braces themselves, put them in quotes',
+    );
   if (isSingle) return isEach ? valid({ each_node: true }) : { ok: true, value: null };
   if (lines.length === 0) {
     if (!form.command.includes('{}')) return valid({ array: { first: 1, last } });
@@ -74,6 +79,12 @@ export function elementsOf(form: TaskForm, original: Elements = {}): Parsed<Elem
   // The script of another shell, such as `bash -c`, must keep its values quoted too.
   const isScript = original.shell === true && splitWords(form.command)?.[1] === '-c';
   return valid({ items: itemsOf(lines, original.items ?? []), shell: form.isShell || isScript });
+}
+
+/** Quoted braces can be JSON, and some programs replace `{}` themselves. */
+function awaitsValues(command: string): boolean {
+  const unquoted = command.replace(/'[^']*'|"[^"]*"/g, '');
+  return unquoted.includes('{}') && !/\b(find|fd|xargs|parallel)\b/.test(unquoted);
 }
 
 function itemsOf(lines: readonly string[], originals: readonly Item[]): readonly Item[] {

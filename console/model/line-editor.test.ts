@@ -1,7 +1,7 @@
 /** Tests for the terminal's line editor. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { afterSubmit, type Line, newLine, pressKey } from './line-editor.ts';
+import { afterSubmit, type Line, linesOfPaste, newLine, pressKey } from './line-editor.ts';
 
 function typed(line: Line, ...inputs: readonly string[]): Line {
   return inputs.reduce((now, input) => pressKey(now, input).line, line);
@@ -63,4 +63,11 @@ test('the history is bounded and skips repeated and blank lines', () => {
   assert.deepEqual(afterSubmit(line, '  ').history, ['x']);
   const long = newLine(Array.from({ length: 600 }, (_, index) => String(index)));
   assert.equal(afterSubmit(long, 'y').history.length, 500);
+});
+
+test('a paste has one command for each line that no backslash continues', () => {
+  assert.deepEqual(linesOfPaste('\x1b[200~ps \\\r  -a\rstatus\r\x1b[201~'), [
+    'ps   -a',
+    'status\r',
+  ]);
 });

@@ -136,13 +136,16 @@ function searchHistory(line: Line, end: number): Outcome {
   return { kind: 'edit', line: { ...line, text, at, cursor: text.indexOf(search ?? '') } };
 }
 
+/** Splits pasted text into commands. As in a shell, a backslash continues a line. */
+export function linesOfPaste(pasted: string): readonly string[] {
+  const text = pasted.replaceAll(pasteStart, '').replaceAll(pasteEnd, '');
+  return text.replaceAll(/\\(\r\n?|\n)/g, '').split(/[\r\n]+(?=\s*\S)/);
+}
+
 /** Inserts typed or pasted text at the cursor, without control and format characters. */
 export function insertText(line: Line, pasted: string): Line {
   // Stop at the first line break, so that pasted text never runs before the user has seen it.
-  const [first = ''] = pasted
-    .replaceAll(pasteStart, '')
-    .replaceAll(pasteEnd, '')
-    .split(/[\r\n]/, 1);
+  const [first = ''] = linesOfPaste(pasted);
   const plain = first.replace(/\p{Cc}|\p{Cf}/gu, '');
   const { text, cursor } = line;
   const outcome = withText(

@@ -33,6 +33,11 @@ export function withShareBatch(
 ) {
   const invalid = (field: string, problem: string) => ({ ok: false, field, problem }) as const;
   const directory = pathOf(form.directory);
+  if (directory === '' && (form.pattern + form.resultDirectory).trim() !== '')
+    return invalid(
+      'directory',
+      'enter the share that has the files, or clear the other fields here',
+    );
   if (directory === '') return { ok: true, spec } as const;
   const words = splitWords(form.pattern);
   if (!words?.length) return invalid('words', 'enter a pattern, such as **/*.jpg');

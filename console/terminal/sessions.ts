@@ -7,7 +7,14 @@ import { splitWords } from '../../src/lib/command-text.ts';
 import { ApiError, call, isSignedOut, toApiError } from '../api/api.ts';
 import { savedHistory, saveHistory } from '../api/session.ts';
 import { fetchWithProof, withProof } from '../api/session-proof.ts';
-import { afterSubmit, insertText, type Line, newLine, pressKey } from '../model/line-editor.ts';
+import {
+  afterSubmit,
+  insertText,
+  type Line,
+  linesOfPaste,
+  newLine,
+  pressKey,
+} from '../model/line-editor.ts';
 import type { ThemeName } from '../model/terminal-themes.ts';
 import { Screen } from './screen.ts';
 
@@ -215,6 +222,12 @@ class CommandSession {
     this.#line = outcome.line;
     switch (outcome.kind) {
       case 'edit':
+        if (linesOfPaste(input).length > 1) {
+          await this.#screen.write(
+            '\r\nOnly the first line was pasted. Paste one command at a time.\r\n',
+          );
+          this.#rowsAbove = 0;
+        }
         return await this.#draw();
       case 'submit':
         return await this.#submit(outcome.text);

@@ -66,3 +66,5 @@ loss = sum(error**2 for _, error in residuals()) / len(samples)
 result = f"{loss:.4f} lr={args.lr:g} momentum={args.momentum:g} epochs={state['epoch']}"
 Path("result.txt").write_text(result + "\n")
 print(result)
+# `muster show` makes a column of each number in this line.
+print(json.dumps({"loss": loss}))

@@ -154,13 +154,23 @@ export class MusterCommand extends Command {
   commonFlags: readonly string[] | null = null;
 
   #passesThrough = false;
+  #acceptsCommand = false;
 
   override passThroughOptions(passThrough = true): this {
     this.#passesThrough = passThrough;
     return super.passThroughOptions(passThrough);
   }
 
-  override parseOptions(args: string[]): ParseOptionsResult {
+  /** Passes the words after `--` to the handler as the option `command`, instead of as arguments. */
+  acceptCommand(): this {
+    this.#acceptsCommand = true;
+    return this;
+  }
+
+  override parseOptions(given: string[]): ParseOptionsResult {
+    const end = this.#acceptsCommand ? given.indexOf('--') : -1;
+    if (end >= 0) this.setOptionValue('command', given.slice(end + 1));
+    const args = end < 0 ? given : given.slice(0, end);
     const endsAtArgument = this.#passesThrough || this.commands.length > 0;
     const { operands, unknown } = super.parseOptions(
       translateFlags(args, { name: this.name(), options: this.options, endsAtArgument }),

@@ -39,6 +39,7 @@ import { arrays } from '../core/tasks/arrays/api.ts';
 import { taskInsights } from '../core/tasks/insights/api.ts';
 import { receipts } from '../core/tasks/receipts/api.ts';
 import { schedules } from '../core/tasks/schedules/api.ts';
+import { sweeps } from '../core/tasks/sweeps/api.ts';
 import { timeouts } from '../core/tasks/timeouts/api.ts';
 import { usage } from '../core/tasks/usage/api.ts';
 import { localReplicas } from '../core/worker/api.ts';
@@ -97,6 +98,7 @@ export const apiResources = {
   logins,
   sessions,
   state,
+  sweeps,
   tasks,
   timeouts,
   slurm,

@@ -83,6 +83,7 @@ export type {
 export type { GraphNodeView, GraphView, UsageSampleView } from '../core/tasks/insights/api.ts';
 export type { ComparisonView, ReceiptView } from '../core/tasks/receipts/api.ts';
 export type { ScheduleView } from '../core/tasks/schedules/api.ts';
+export type { SweepTableView } from '../core/tasks/sweeps/api.ts';
 export type { UsageReportView } from '../core/tasks/usage/api.ts';
 export type { LendingChange } from '../domain/nodes/lending-change.ts';
 export type { LendingRules } from '../domain/nodes/lending-rules.ts';

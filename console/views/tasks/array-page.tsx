@@ -35,6 +35,7 @@ import {
 import { GrantsButton } from '../services/grants.tsx';
 import { ArrayTimeline } from './array-timeline.tsx';
 import { editHref } from './submit-panel.tsx';
+import { SweepResults } from './sweep-results.tsx';
 import { FileList } from './task-files.tsx';
 
 /** The details of an array that has ended change only when its tasks are pruned. */
@@ -251,6 +252,7 @@ function Details({ array, onChanged }: ArrayProps & { readonly onChanged: () => 
           onChanged={onChanged}
         />
       )}
+      <SweepResults key={id} id={id} pollMs={pollMs} />
       {activity.data.value && <ArrayTimeline activity={activity.data.value} />}
       {elements.data.value === null ? (
         <LoadingOrError error={elements.error.value} />

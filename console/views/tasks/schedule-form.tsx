@@ -117,7 +117,11 @@ function ScheduleForm({ definition, onClose }: Closable & { readonly definition?
   const losses = useSignal<readonly string[]>([]);
   const dropsLosses = useSignal(false);
   const save = async () => {
-    const { id: _id, ...kept } = definition ?? {};
+    // Someone may have paused the schedule since the last poll.
+    const latest =
+      definition &&
+      (await request('GET /schedules/definitions', {})).find(({ id }) => id === definition.id);
+    const { id: _id, ...kept } = latest ?? definition ?? {};
     const { frequency, cron, zone } = form.value;
     const schedule = {
       ...kept,

@@ -7,7 +7,7 @@ import { query as parameters, setQuery } from '../../api/location.ts';
 import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { type FieldValue, SelectField } from '../../components/form.tsx';
 import { PlainTable } from '../../components/plain-table.tsx';
-import { ownerName, sanitise } from '../../model/format.ts';
+import { ownerName, sanitise, size } from '../../model/format.ts';
 
 type Row = UsageReportView['rows'][number];
 
@@ -64,7 +64,10 @@ export function Usage() {
       ) : (
         <BarChart report={data.value} />
       )}
-      <p class="muted">Energy covers only the GPUs and CPUs that report their power.</p>
+      <p class="muted">
+        Reserved hours include the time in which a task is prepared and its results are stored.
+        Energy covers only the GPUs and CPUs that report their power.
+      </p>
     </main>
   );
 }
@@ -96,10 +99,12 @@ function BarChart({ report: { by, rows } }: { readonly report: UsageReportView }
       measured.length === 0 ? '–' : figure(measured.reduce((sum, value) => sum + value));
     return { title, cell, total };
   });
+  const peak = { title: 'GPU memory peak', cell: (row: Row) => size(row.gpu_memory_peak_bytes) };
+  const peaks = rows.some((row) => row.gpu_memory_peak_bytes !== null) ? [peak] : [];
   return (
     <PlainTable
       label="Usage"
-      columns={[{ title: titles[by], cell: nameOf, total: 'Total' }, ...bars]}
+      columns={[{ title: titles[by], cell: nameOf, total: 'Total' }, ...bars, ...peaks]}
       rows={rows}
       keyOf={({ name }) => name ?? ''}
       empty={

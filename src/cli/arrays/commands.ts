@@ -3,6 +3,7 @@ import { Option } from 'commander';
 import { shells } from '../../core/tasks/arrays/model/placeholders.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { choiceOption, group, leaf, type MusterCommand, type Run } from '../command.ts';
+import { withTableFlags } from '../sweeps/table-options.ts';
 import {
   arrayOption,
   defineArrayFlags,
@@ -138,7 +139,10 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(arrays, 'list', 'list job arrays, newest first', [
     ['muster arrays list', 'progress and estimated time remaining'],
   ]).remoteAction(run(async () => (await actions()).listArrays));
-  leaf(arrays, 'show <array>', 'show a job array’s details', [
-    ['muster arrays show g12', 'list its tasks with: muster tasks list --array g12'],
-  ]).remoteAction(run(async () => (await actions()).showArray));
+  withTableFlags(
+    leaf(arrays, 'show <array>', 'show a job array’s details and its items', [
+      ['muster arrays show g12', 'its progress, and the first rows of its table'],
+      ['muster arrays show g12 --table --format csv', 'a row for each item'],
+    ]),
+  ).remoteAction(run(async () => (await actions()).showArrayWithItems));
 }

@@ -99,6 +99,7 @@ function defineLogs(program: MusterCommand, run: Run): void {
       'search all daemon logs, the audit log and events for this request id',
     )
     .choice('--level <level>', 'minimum log level (default: info)', logLevels)
+    .option('--tag', 'for a job array: start each line with the values of its item and a tab')
     .option('--stdout', 'show only the task’s stdout')
     .option('--stderr', 'show only the task’s stderr')
     .number('--attempt <n>', 'show the output of this attempt of the task', { min: 1, max: 1e6 })

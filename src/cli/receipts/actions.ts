@@ -5,12 +5,14 @@ import { fileError } from '../../client/errors.ts';
 import type { RetryChanges } from '../../core/tasks/model/retry-changes.ts';
 import type { ComparisonView, ReceiptView } from '../../core/tasks/receipts/api.ts';
 import { signedBytes, sigstoreBundle } from '../../core/tasks/receipts/model/envelope.ts';
-import { shellWords } from '../../lib/command-text.ts';
+import { commandText } from '../../lib/command-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
+import { errorText } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { Cli } from '../cli.ts';
 import { onInterrupt } from '../environment.ts';
 import { viewOf } from '../render/column.ts';
+import { listInputs } from '../sweeps/run-inputs.ts';
 import { waitFor } from '../tasks/actions.ts';
 import { isFile } from '../tasks/implied-inputs.ts';
 import { endNotice, printStatus, signalExitCode } from '../tasks/notices.ts';
@@ -23,7 +25,7 @@ type Arguments = readonly string[];
 const receiptView = viewOf<ReceiptView>('task_id', {
   task_id: { title: 'task' },
   owner: {},
-  command: { value: ({ command }) => shellWords(command) },
+  command: { value: ({ command }) => commandText(command) },
   image: {
     value: ({ image, image_sha256: sha256 }) => (sha256 ? `${image} (sha256:${sha256})` : image),
   },
@@ -74,13 +76,29 @@ async function findReceipt(cli: Cli, taskOrFile: string): Promise<ReceiptView> {
     : await cli.request('GET /tasks/:id/receipt', { id: taskOrFile });
 }
 
+/** A receipt covers a directory by the hashes of its archives, which name its files until they expire. */
+async function inputsOf(
+  cli: Cli,
+  { task_id: id, inputs }: ReceiptView,
+): Promise<ReceiptView['inputs']> {
+  const task = await cli.request('GET /tasks/:id', { id });
+  if ((task.spec?.sync ?? task.spec?.input_directories) === undefined) return inputs;
+  try {
+    const listed = await listInputs(await cli.client(), task);
+    return listed.flatMap(({ path, sha256 }) => (sha256 === null ? [] : { path, sha256 }));
+  } catch (error) {
+    await cli.note(`muster: cannot list the files of its directory: ${errorText(error)}`);
+    return inputs;
+  }
+}
+
 export async function showReceipt(cli: Cli, [taskOrFile = '']: Arguments): Promise<void> {
   const receipt = await findReceipt(cli, taskOrFile);
   await cli.showOne(receiptView, receipt);
   if (cli.format !== 'table' || cli.quiet) return;
   await cli.out.write('\n');
   const files = [
-    ...receipt.inputs.map((file) => ({ role: 'input', ...file })),
+    ...(await inputsOf(cli, receipt)).map((file) => ({ role: 'input', ...file })),
     ...receipt.outputs.map((file) => ({ role: 'output', ...file })),
     { role: 'stdout', path: '-', sha256: receipt.stdout_sha256 },
   ];

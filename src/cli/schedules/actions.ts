@@ -5,7 +5,7 @@ import type { ScheduleView } from '../../core/tasks/schedules/api.ts';
 import { diffFields, withoutValues } from '../../domain/changes/field-diff.ts';
 import { comparableSpec } from '../../domain/changes/spec-changes.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { commandText, shellWords } from '../../lib/command-text.ts';
+import { commandText } from '../../lib/command-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Cli, listing } from '../cli.ts';
@@ -126,7 +126,7 @@ const scheduleView = viewOf<ScheduleView>('id', {
   last_task_id: { title: 'last task' },
   last_at: [],
   command: {
-    value: ({ command }) => shellWords(command),
+    value: ({ command }) => commandText(command),
     as: commandText,
     mayShrink: true,
   },

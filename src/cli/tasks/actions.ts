@@ -20,6 +20,7 @@ import { formatSize } from '../../lib/size.ts';
 import {
   endOfArray,
   showArray,
+  showArrayWithItems,
   showEndedArrays,
   showFailures,
   showNewestArrays,
@@ -30,7 +31,8 @@ import type { Cli } from '../cli.ts';
 import { originOf } from '../origin.ts';
 import { showProgress } from '../progress.ts';
 import { canPrompt, confirm } from '../prompt.ts';
-import { columnsOf, viewOf, yesNo } from '../render/column.ts';
+import { type Column, columnsOf, localTime, viewOf, yesNo } from '../render/column.ts';
+import { hasNoTable, type TableOptions, wantsTable } from '../sweeps/table-options.ts';
 import { taskExitCode } from './notices.ts';
 import { oneForEachProgram, readRows } from './program-rows.ts';
 import { imageFile, localFlags, type RunOptions, taskSpec } from './spec.ts';
@@ -176,16 +178,35 @@ export async function showTasks(
   await noteProblems(cli, subjects.length > 0 ? subjects : services.filter(isListed));
 }
 
-export async function showTask(cli: Cli, [id = '']: Arguments): Promise<void> {
+export async function showTask(
+  cli: Cli,
+  [id = '']: Arguments,
+  options: TableOptions,
+): Promise<void> {
   const client = await cli.client();
   const array = await resolveArrayId(client, id);
-  if (array !== null) return await showArray(cli, [array]);
+  if (array !== null) return await showArrayWithItems(cli, [array, id], options);
+  if (wantsTable(options)) throw hasNoTable(id);
   const task = await client.request('GET /tasks/:id', { id });
-  await cli.showOne(taskView, task);
+  const inputs = cli.isForPeople && task.is_owner ? await inputsColumns(cli, task) : [];
+  await cli.showOne({ ...taskView, columns: [...taskView.columns, ...inputs] }, task);
   if (cli.format !== 'table' || cli.quiet || !task.attempts || task.attempts.length === 0) return;
   const { renderTable } = await import('../render/table.ts');
-  const options = { paint: cli.paint, width: cli.out.columns };
-  await cli.out.write(`\n${renderTable(attemptColumns, task.attempts, options)}`);
+  const style = { paint: cli.paint, width: cli.out.columns };
+  await cli.out.write(`\n${renderTable(attemptColumns, task.attempts, style)}`);
+}
+
+/** Says until when an ended task can be retried, and its inputs fetched. */
+async function inputsColumns(
+  cli: Cli,
+  { id, state, is_replica: isReplica }: TaskView,
+): Promise<readonly Column<TaskView>[]> {
+  if (!isTerminal(state) || isReplica) return [];
+  const { kept_until: until } = await cli.request('GET /tasks/:id/inputs', { id });
+  if (until === null) return [];
+  const text =
+    Date.parse(until) > Date.now() ? `kept until ${localTime(until)}` : 'may have expired';
+  return [{ key: 'inputs', value: () => text }];
 }
 
 const verdictColumns = columnsOf<NodeVerdict>({
@@ -415,9 +436,12 @@ export async function deleteTasks(
   ids: Arguments,
   { acceptLoss }: { readonly acceptLoss?: boolean },
 ): Promise<void> {
-  const { done, failure } = await forEach(ids, (id) =>
-    cli.request('DELETE /tasks/:id', { id, accept_loss: acceptLoss }),
-  );
+  const { done, failure } = await forEach(ids, async (id): Promise<TaskEnd> => {
+    const request = { id, accept_loss: acceptLoss };
+    return isArrayId(id)
+      ? endOfArray(await cli.request('DELETE /arrays/:id', request))
+      : await cli.request('DELETE /tasks/:id', request);
+  });
   if (done.length > 0) await cli.showChanges(taskEndView, done, `removed ${workText(done)}`);
   if (failure) throw failure;
 }

@@ -12,6 +12,7 @@ import {
   type Run,
 } from '../command.ts';
 import { defineGrants } from '../grants/commands.ts';
+import { withTableFlags } from '../sweeps/table-options.ts';
 import { sinceOption, withLogFlags } from './log-flags.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
@@ -34,12 +35,14 @@ export function define(program: MusterCommand, run: Run): void {
       ['muster fetch 01hf3k loss.csv', 'any file of a running task, as it is now'],
       ['muster fetch 01hf3k --follow', 'wait for the task to end first'],
       ['muster fetch 01hf3k model.pt', 'an undeclared file that its node still retains'],
+      ['muster fetch g13.23 --inputs --into best', 'the code and the results of that run'],
     ],
   )
     .option('--into, --output-dir <directory>', 'destination directory (default: the current one)')
     .option('--all', 'also download the files that were not declared with --output')
+    .option('--inputs', 'also download the files with which the task started')
     .option('-f, --follow', 'wait until the task has ended, and exit with its exit code')
-    .action(run(async () => (await import('./fetch.ts')).fetchFiles));
+    .action(run(async () => (await import('../sweeps/actions.ts')).fetch));
 
   definePrune(tasks, run);
 }
@@ -69,10 +72,13 @@ function defineVerbs(program: MusterCommand, run: Run): void {
     ['muster stats', 'the latest measurements; 100 % is one core'],
     ['muster stats shop', 'the services of a project'],
   ]).remoteAction(run(async () => (await import('./stats.ts')).showStats));
-  leaf(program, 'show <name...>', 'show a task, job array, service or project', [
-    ['muster show train', 'by name, ID or ID prefix'],
-    ['muster show service/web', 'if a task or project has the same name'],
-  ]).remoteAction(run(async () => forEachName((await actions()).show)));
+  withTableFlags(
+    leaf(program, 'show <name...>', 'show a task, job array, service or project', [
+      ['muster show train', 'by name, ID or ID prefix'],
+      ['muster show trees --sort -auc', 'a row for each item of all job arrays with this name'],
+      ['muster show service/web', 'if a task or project has the same name'],
+    ]),
+  ).remoteAction(run(async () => forEachName((await actions()).show)));
   leaf(program, 'why <name>', 'explain why a workload is waiting or failing', [
     ['muster why web', 'how its replicas last ended'],
     ['muster why 01hf3k --format json', 'every placement rule on every node'],
@@ -140,6 +146,7 @@ function defineReading(tasks: MusterCommand, run: Run): void {
     ['muster tasks logs 01hf3k --attempt 1', 'output of an earlier attempt'],
   ]);
   withLogFlags(logs, 'show only the last n lines of each stream')
+    .option('--tag', 'for a job array: start each line with the values of its item and a tab')
     .option('--stdout', 'show only stdout')
     .option('--stderr', 'show only stderr')
     .number('--attempt <n>', 'show the output of this attempt', { min: 1, max: 1e6 })
@@ -148,6 +155,14 @@ function defineReading(tasks: MusterCommand, run: Run): void {
   leaf(tasks, 'outputs <task>', 'list a task’s output files', [
     ['muster tasks outputs 01hf3k', 'includes files retained only on its node'],
   ]).action(run(async () => (await import('./fetch.ts')).listOutputs));
+
+  leaf(tasks, 'inputs <task>', 'list the files with which a task started', [
+    ['muster tasks inputs g13.23', 'download them with: muster fetch g13.23 --inputs --into best'],
+  ]).action(run(async () => (await import('../sweeps/actions.ts')).showInputs));
+
+  leaf(tasks, 'compare <task> <other>', 'list the differences between two runs', [
+    ['muster tasks compare g12.4 g13.4', 'in their commands, packages, inputs and outputs'],
+  ]).action(run(async () => (await import('../sweeps/actions.ts')).compareRuns));
 
   defineWait(tasks, run);
 }
@@ -238,9 +253,11 @@ function defineRetry(tasks: MusterCommand, run: Run): void {
       ['muster tasks retry 01hf3k', 'with its files as they were uploaded; prints the new ID'],
       ['muster tasks retry g12 --update-inputs', 'after you have corrected an input file'],
       ['muster tasks retry train --memory 32g', 'after it ran out of memory'],
+      ['muster tasks retry g13.23 -- python3 train.py --trees 200', 'another command on its files'],
       ['muster tasks retry 01hf3k --compare', 'list the files that differ on another node'],
     ],
   )
+    .acceptCommand()
     .number('--cpus <n>', 'new CPU reservation and limit', {
       min: 0.01,
       max: 4096,

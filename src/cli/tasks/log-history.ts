@@ -32,6 +32,7 @@ export interface LogOptions {
   /** An age in ms. */
   readonly since?: Date;
   readonly timestamps?: boolean;
+  readonly tag?: boolean;
 }
 
 export interface LogSource {

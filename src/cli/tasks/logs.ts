@@ -70,8 +70,10 @@ export async function showLogs(
       options.timestamps,
     ];
     if (singleTaskFlags.some((one) => one !== undefined)) throw singleTaskError(array);
-    return (await import('../arrays/actions.ts')).arrayLogs(cli, array, follow);
+    return (await import('../arrays/actions.ts')).arrayLogs(cli, array, options);
   }
+  if (options.tag)
+    throw new MusterError('INVALID_ARGUMENT', `--tag requires a job array, and ${id} is not one`);
   if (options.since !== undefined || options.timestamps) {
     const task = await cli.request('GET /tasks/:id', { id });
     return await new LogPrinter(cli, await cli.client(), options).print([

@@ -1,8 +1,8 @@
 /** The handler for `muster tasks retry`. */
 import type { GpuMemory } from '../../domain/tasks/gpu-memory.ts';
 import type { TreeEntry } from '../../domain/tasks/spec.ts';
-import { MusterError } from '../../lib/errors.ts';
-import { elementOf } from '../../lib/ids.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { elementOf, isArrayId, isTaskId } from '../../lib/ids.ts';
 import { printable } from '../../lib/printable.ts';
 import { endOfArray } from '../arrays/actions.ts';
 import { resolveArrayId, withWholeArrays } from '../arrays/find-array.ts';
@@ -24,6 +24,7 @@ import { type TaskEnd, taskEndView } from './views.ts';
 type RetryOptions = Partial<
   Record<'cpus' | 'memory' | 'disk' | 'gpus' | 'timeout', number> &
     Record<'gpuMemory', GpuMemory> &
+    Record<'command', string[]> &
     Record<'elsewhere' | 'compare' | 'updateInputs', boolean>
 >;
 
@@ -32,11 +33,21 @@ export async function retryTasks(
   ids: readonly string[],
   options: RetryOptions,
 ): Promise<number> {
-  const { elsewhere, compare, timeout } = options;
+  const { elsewhere, compare, timeout, command } = options;
+  if (command && (command.length === 0 || ids.length > 1 || compare))
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      'a retry with a command takes one task, then -- and the command',
+      {
+        suggestion: `for example: ${commandName()} retry g13.23 -- python3 train.py --trees 200`,
+      },
+    );
+  if (ids.length > 1) await assertAllExist(cli, ids);
   const resources = resourcesOf(options);
   const changes = {
     ...(resources && { resources }),
     ...(timeout !== undefined && { timeout_ms: timeout }),
+    ...(command && { command }),
   };
   if (compare) {
     const [id, ...others] = ids;
@@ -50,15 +61,23 @@ export async function retryTasks(
   const retry = async (id: string): Promise<TaskEnd> => {
     if (elsewhere) return await client.retryTask(id, { ...changes, elsewhere });
     const array = await resolveArrayId(client, id);
+    if (command && array !== null)
+      throw new MusterError(
+        'INVALID_ARGUMENT',
+        `${id} is a job array, and a command applies to one of its items`,
+        {
+          suggestion: `name the item as ${array}.INDEX; to list them, run: ${commandName()} show ${array} --table`,
+        },
+      );
     const parent = elementOf(id)?.array;
-    if (parent)
+    if (parent && !command)
       await cli.note(
         `muster: this retry is a separate task; to complete ${parent} and its later steps, run: muster retry ${parent}`,
       );
     const inputs = options.updateInputs ? await uploadChanges(cli, id, array) : undefined;
     await restoreInputs(cli, id, array, inputs ?? []);
     const request = { ...changes, ...(inputs && { inputs }) };
-    const stale = inputs ? undefined : await staleInputs(cli, id, array);
+    const stale = inputs || command ? undefined : await staleInputs(cli, id, array);
     const retried =
       array === null
         ? await client.retryTask(id, request)
@@ -66,6 +85,10 @@ export async function retryTasks(
     if (stale !== undefined)
       await cli.note(
         `muster: warning: ${stale}, but this retry uses the uploaded files; to use yours instead, run:\n  ${commandName()} stop ${retried.id}; ${commandName()} wait ${retried.id}; ${commandName()} tasks retry ${retried.id} --update-inputs`,
+      );
+    if (command)
+      await cli.note(
+        `muster: get its results with: ${commandName()} fetch ${retried.id} --follow --into DIRECTORY`,
       );
     if ('outputs' in retried) return retried;
     // The results no longer come from the files that the batch was submitted with.
@@ -76,13 +99,28 @@ export async function retryTasks(
     return endOfArray(retried);
   };
   const { done, failure } = await forEach(
-    elsewhere ? ids : await withWholeArrays(client, ids),
+    elsewhere || command ? ids : await withWholeArrays(client, ids),
     retry,
   );
   if (cli.format === 'table') await cli.out.write(done.map(({ id }) => `${id}\n`).join(''));
   else await cli.showList(taskEndView, done, '');
   if (failure) throw failure;
   return 0;
+}
+
+/** Nothing starts if a name is wrong, because the words may be a command that lacks its `--`. */
+async function assertAllExist(cli: Cli, ids: readonly string[]): Promise<void> {
+  for (const id of ids.filter((it) => !isTaskId(it) && !isArrayId(it) && !elementOf(it)))
+    await cli.request('GET /tasks/:id', { id }).catch((error: unknown) => {
+      if (!['NOT_FOUND', 'INVALID_ARGUMENT'].includes(toMusterError(error).code)) throw error;
+      throw new MusterError(
+        'NOT_FOUND',
+        `there is no task '${printable(id)}', so nothing was retried`,
+        {
+          suggestion: `to run another command, put -- before it: ${commandName()} retry ${ids[0]} -- COMMAND`,
+        },
+      );
+    });
 }
 
 /** Never rejects, because the retry itself reports a wrong id or a missing permission. */

@@ -6,7 +6,7 @@ import { estimateText } from '../../core/tasks/model/estimate-text.ts';
 import { callsText } from '../../core/tasks/programs/model.ts';
 import { describeBatch } from '../../domain/tasks/share-batch.ts';
 import { progressOf, type TaskState } from '../../domain/tasks/states.ts';
-import { commandText, shellWords } from '../../lib/command-text.ts';
+import { commandText } from '../../lib/command-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { elementId } from '../../lib/ids.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -66,7 +66,7 @@ const state = {
 };
 const exitCode = { title: 'exit', text: exitText, align: 'right' } as const;
 const command: Field<TaskView, TaskView['command']> = {
-  value: (task) => shellWords(task.command),
+  value: (task) => commandText(task.command),
   as: commandText,
   mayShrink: true,
 };

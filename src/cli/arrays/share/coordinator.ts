@@ -6,9 +6,10 @@ import { connectAsAttempt } from '../../../client/attempt-client.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { ownDirectoryIn } from '../../../client/own-directory.ts';
 import { retryWhileUnavailable } from '../../../client/reconnecting.ts';
+import type { AttemptAccess } from '../../../domain/tasks/attempt-token.ts';
 import { mountPointOf } from '../../../domain/tasks/share-batch.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { errorText, MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { Cli } from '../../cli.ts';
 import { currentProcessContext, type Environment, onInterrupt } from '../../environment.ts';
@@ -33,6 +34,23 @@ class CoordinatorCli extends Cli {
   }
 }
 
+function hasOnlyLoopback(access: string): boolean {
+  // An attempt hook of the node has written this value.
+  const { servers } = JSON.parse(access) as AttemptAccess;
+  return servers.every((server) => /^https:\/\/(127\.|\[::1\]|localhost:)/.test(server));
+}
+
+function explainLoopback(error: unknown): never {
+  if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
+  throw new MusterError(
+    'UNAVAILABLE',
+    'the sandbox of the batch cannot reach a controller on loopback',
+    {
+      suggestion: 'let the controller listen on an address of the network',
+    },
+  );
+}
+
 /** Resolves with the exit code. */
 export async function main(_args: readonly string[], env: Environment): Promise<number> {
   const { MUSTER_BATCH_API: access, MUSTER_TASK: id = '' } = env;
@@ -53,11 +71,9 @@ export async function main(_args: readonly string[], env: Environment): Promise<
   });
   try {
     const read = () => client.request('GET /tasks/:id', { id });
-    const task = await retryWhileUnavailable(read, id, firstContactMs).catch((error: unknown) => {
-      const suggestion =
-        'the sandbox of the batch needs a controller on an address other than loopback';
-      throw toMusterError(error).code === 'UNAVAILABLE' ? reworded(error, { suggestion }) : error;
-    });
+    const task = hasOnlyLoopback(access)
+      ? await retryWhileUnavailable(read, id, 0).catch(explainLoopback)
+      : await retryWhileUnavailable(read, id, firstContactMs);
     // The wire type is a read-only TaskSpec.
     const spec = task.spec as TaskSpec | undefined;
     const batch = spec?.share_batch;

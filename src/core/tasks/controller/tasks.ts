@@ -54,6 +54,7 @@ import {
   inputsOfAnotherUser,
   specForAnotherNode,
   type TaskRetry,
+  withCommand,
   withRetryChanges,
 } from '../model/retry-changes.ts';
 import { continuePipeline, type FailedStep } from '../pipelines/controller/continuation.ts';
@@ -544,15 +545,16 @@ export class TaskOperations {
     const base = request.elsewhere
       ? specForAnotherNode(task, this.#deps.enrolment.node(task.nodeId))
       : await this.#resumedSpec(task);
-    const { inputs = [] } = request;
-    if (inputs.length > 0 && !this.#deps.access.owns(caller, task))
+    const { inputs = [], command } = request;
+    if ((inputs.length > 0 || command) && !this.#deps.access.owns(caller, task))
       throw inputsOfAnotherUser(task.owner);
-    const spec = inputReplacer(base.inputs ?? [], inputs)(withRetryChanges(base, request));
+    const changed = withRetryChanges(command ? withCommand(base, command) : base, request);
+    const spec = inputReplacer(base.inputs ?? [], inputs)(changed);
     // The name belongs to the job array, and would otherwise lead to this separate task.
     const { name: _, ...unnamed } = spec;
     const isElement = task.group?.kind === 'array';
     const retried = await this.#resubmit(caller, task, isElement ? unnamed : spec, key);
-    if (!request.elsewhere && isTerminal(task.state) && task.state !== 'completed')
+    if (!request.elsewhere && !command && isTerminal(task.state) && task.state !== 'completed')
       await this.continuePipeline(caller, task, retried.id);
     return retried;
   }

@@ -23,6 +23,11 @@ export const TaskRetry = Type.Object(
   {
     ...retryFields,
     ...optional({
+      command: {
+        ...TaskSpec.properties.command,
+        description:
+          'run this command instead, on the same inputs, packages and resources; it starts without a checkpoint, and returns the files that it changes; only the owner may set this',
+      },
       elsewhere: Type.Boolean({
         description:
           'repeat a finished task from its start on another node, with a receipt, for `GET /tasks/{id}/compare`; its pipeline does not continue',
@@ -43,6 +48,22 @@ export function withRetryChanges(spec: TaskSpec, changes: Omit<RetryChanges, 'in
     ...spec,
     ...(changes.resources && { resources: { ...kept, ...changes.resources } }),
     ...(changes.timeout_ms !== undefined && { timeout_ms: changes.timeout_ms }),
+  };
+}
+
+/** Another command writes other files, and could misread the checkpoint of the earlier one. */
+export function withCommand(spec: TaskSpec, command: readonly string[]): TaskSpec {
+  if (spec.share_batch)
+    throw new MusterError('CONFLICT', 'a batch in a share cannot be retried with another command', {
+      suggestion: 'submit it again with muster map --share',
+    });
+  const { outputs, checkpoint, ...kept } = spec;
+  const { resume_from: _earlier, ...fresh } = checkpoint ?? { path: '' };
+  return {
+    ...kept,
+    command: [...command],
+    ...(outputs && { output_changes: true }),
+    ...(checkpoint && { checkpoint: fresh }),
   };
 }
 
@@ -74,9 +95,13 @@ export function replaceableInputs(entries: readonly TreeEntry[]): readonly TreeE
 
 /** The files would become readable by the owner, and would run with the owner's rights. */
 export function inputsOfAnotherUser(owner: string): MusterError {
-  return new MusterError('PERMISSION_DENIED', 'only the owner can replace input files', {
-    details: `the work belongs to ${owner}`,
-  });
+  return new MusterError(
+    'PERMISSION_DENIED',
+    'only the owner can replace input files or the command',
+    {
+      details: `the work belongs to ${owner}`,
+    },
+  );
 }
 
 /** Returns the spec that repeats a finished task on a node other than `node`, where it ran. */

@@ -72,3 +72,13 @@ test('a group reports whether its failures have the same message', () => {
   assert.deepEqual(areIdentical('HTTP Error 404', 'HTTP Error 500'), [false]);
   assert.deepEqual(areIdentical('HTTP Error 404', 'retrying\nHTTP Error 404'), [true]);
 });
+
+test('the task and the node that retain the files are no part of a cause', () => {
+  const failures = ['pc', 'nas'].map((node, index) => {
+    const reason = `no output file matches a; its files are retained on ${node}: muster fetch x${node}`;
+    return { index, taskId: `x${node}`, values: [], exitCode: 0, reason, stderr: '' };
+  });
+  assert.partialDeepStrictEqual(groupFailures(failures), [
+    { reason: 'no output file matches a', count: 2, is_identical: true },
+  ]);
+});

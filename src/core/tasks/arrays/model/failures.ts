@@ -9,6 +9,9 @@ const groupsMax = 20;
 /** Each value costs a regular expression on the controller's main thread, and an item can have 1,000. */
 const maskedValuesMax = 8;
 
+/** It names the task and its node, which are no part of the cause. */
+const retainedNote = /; its files are retained on [^;]*/;
+
 export interface Failure {
   readonly index: number;
   readonly taskId: string;
@@ -22,7 +25,9 @@ export interface Failure {
 
 /** Returns the most frequent causes first. Differences in the item or in numbers do not count. */
 export function groupFailures(failures: readonly Failure[]) {
-  const inOrder = failures.toSorted((a, b) => a.index - b.index);
+  const inOrder = failures
+    .map((failure) => ({ ...failure, reason: failure.reason.replace(retainedNote, '') }))
+    .sort((a, b) => a.index - b.index);
   return [...Map.groupBy(inOrder, causeOf).values()]
     .toSorted((a, b) => b.length - a.length)
     .slice(0, groupsMax)
@@ -44,7 +49,7 @@ function causeOf({ values, exitCode, reason, stderr }: Failure): string {
 
 /** Replaces the numbers and the item's values in an error, so that similar errors become equal. */
 export function masked(text: string, values: readonly string[]): string {
-  let error = text;
+  let error = text.replace(retainedNote, '');
   for (const value of values.slice(0, maskedValuesMax)) {
     // A form that is longer than the error cannot match, and would take long to compile.
     const forms = formsOf(value).filter(({ length }) => length > 0 && length <= text.length);

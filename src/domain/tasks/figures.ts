@@ -1,0 +1,70 @@
+/** Finds the *figures* of a task: the numbers in the last line of its stdout that is a JSON object. */
+
+export type Figures = ReadonlyMap<string, number>;
+
+export const figureLimits = {
+  countMax: 64,
+  nameLengthMax: 64,
+  /** A nested number is named by its path, such as `test.auc`. */
+  depthMax: 3,
+  /** Bounds the work for output in which many lines only look like objects. */
+  candidatesMax: 100,
+} as const;
+
+/** Python's `json.dumps` writes these words for a run that has diverged. */
+const stringOrNonNumber = /("(?:[^"\\]|\\.)*"?)|-?Infinity|NaN/g;
+
+const isObject = (value: unknown): value is object =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
+function parseObject(line: string): object | undefined {
+  try {
+    const value: unknown = JSON.parse(line.replace(stringOrNonNumber, (_, text) => text ?? 'null'));
+    return isObject(value) ? value : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function* numbersIn(object: object, prefix: string, depth: number): Generator<[string, number]> {
+  for (const [key, value] of Object.entries(object)) {
+    const name = prefix + key;
+    if (key === '' || name.length > figureLimits.nameLengthMax) continue;
+    if (Number.isFinite(value)) yield [name, value];
+    else if (isObject(value) && depth > 1) yield* numbersIn(value, `${name}.`, depth - 1);
+  }
+}
+
+/**
+ * Undefined if no line is a JSON object.
+ * @param isWhole False if the text is only the end of the output, so that its first line may be cut.
+ */
+export function figuresIn(text: string, isWhole: boolean): Figures | undefined {
+  if (!text.includes('}')) return undefined;
+  // A progress bar ends its lines with a carriage return.
+  const lines = text.split(/[\r\n]/).slice(isWhole ? 0 : 1);
+  const candidates = lines.map((line) => line.trim()).filter((line) => /^\{.*\}$/s.test(line));
+  for (const line of candidates.slice(-figureLimits.candidatesMax).toReversed()) {
+    const object = parseObject(line);
+    if (object)
+      return new Map(numbersIn(object, '', figureLimits.depthMax).take(figureLimits.countMax));
+  }
+  return undefined;
+}
+
+interface Stdout {
+  readonly size_bytes: number;
+  readonly tail_base64: string;
+  readonly figures?: readonly { readonly name: string; readonly value: number }[];
+}
+
+/** The figures of an ended attempt. Its node reports those that precede the tail. */
+export function figuresOf({
+  size_bytes: sizeBytes,
+  tail_base64: tail,
+  figures,
+}: Stdout): Figures | undefined {
+  if (figures) return new Map(figures.map(({ name, value }) => [name, value]));
+  const bytes = Buffer.from(tail, 'base64');
+  return figuresIn(bytes.toString(), bytes.length >= sizeBytes);
+}
