@@ -52,7 +52,7 @@ confirmation, and every skipped test is a failure.`;
  * overloaded machine.
  */
 const extraJobsPerCore = 1.5;
-const coreCount = availableParallelism?.() ?? 2;
+const coreCount = availableParallelism();
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
 let isStopping = false;

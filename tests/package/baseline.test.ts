@@ -141,21 +141,18 @@ describe('a cluster that the baseline has created', () => {
     );
   });
 
-  test('lists the same after the upgrade of its controller', async () => {
-    await nas.run(`muster upgrade ${current}; muster down; muster up --detach`);
+  test('lists the same after the upgrade of its nodes, whose work continues', async () => {
+    await Promise.all([nas, pi].map(({ run }) => run(`muster upgrade ${current}; muster down; muster up --detach`)));
     await untilServing();
-    assert.equal((await json('muster nodes show nas')).version, await versionOf(current));
+    for (const name of ['nas', 'pi'])
+      assert.equal((await json(`muster nodes show ${name}`)).version, await versionOf(current));
     await untilListedAsBefore();
+    const { state, attempt } = await json('muster tasks show long');
+    assert.deepEqual({ state, attempt }, { state: 'running', attempt: 1 });
+    assert.equal(await nas.run('muster mem read "$(cat region)" --length 5'), 'kept\n');
   });
 
-  test('accepts the earlier credentials, and the earlier command line', async () => {
-    await assertCredentialsWork();
-    await nas.run(`for command in status ps nodes services volumes; do ${baseline} $command; done`);
-    assert.equal(await nas.run(`${baseline} run -q -- echo works`), 'works\n');
-  });
-
-  test('runs work on the old worker', async () => {
-    assert.equal((await json('muster nodes show pi')).version, await versionOf(baseline));
+  test('runs work on its volumes', async () => {
     await nas.run(
       'muster run --on pi --volume notes:/notes --input in.txt --output both -- sh -c "cat in.txt /notes/file >both"',
     );
@@ -164,19 +161,10 @@ describe('a cluster that the baseline has created', () => {
     await untilServing();
   });
 
-  test('keeps the certificates that the old worker accepts', async () => {
-    assert.equal(await servedUri(controllerAddress), 'muster:node:');
-  });
-
-  test('lists the same after the upgrade of its worker, whose work continues', async () => {
-    listed = await listedValues(nas);
-    await nas.run('muster upgrade --all');
-    await untilServing();
-    assert.equal((await json('muster nodes show pi')).version, await versionOf(current));
-    await untilListedAsBefore();
-    const { state, attempt } = await json('muster tasks show long');
-    assert.deepEqual({ state, attempt }, { state: 'running', attempt: 1 });
-    assert.equal(await nas.run('muster mem read "$(cat region)" --length 5'), 'kept\n');
+  test('accepts the earlier credentials, and the earlier command line', async () => {
+    await assertCredentialsWork();
+    await nas.run(`for command in status ps nodes services volumes; do ${baseline} $command; done`);
+    assert.equal(await nas.run(`${baseline} run -q -- echo works`), 'works\n');
   });
 
   test('gets certificates that Go accepts from the same CA, and still replicates regions', async () => {

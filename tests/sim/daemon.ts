@@ -1,6 +1,5 @@
 /** The simulated worker daemon, which wraps the production executor. */
 
-import { stepKeyFeature } from '../../src/core/scheduler/link-messages.ts';
 import { features } from '../../src/core/scheduler/placement/demand.ts';
 import { defaultPolicy } from '../../src/core/scheduler/placement/node-policy.ts';
 import {
@@ -384,7 +383,7 @@ export class Daemon {
         },
         capabilities: [...tags],
         drivers: ['exec'],
-        features: [...features, stepKeyFeature],
+        features: [...features],
         policy,
         isolation_levels: [0, 2],
         attempts: this.executor.attempts().map((one) => {

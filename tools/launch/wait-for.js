@@ -6,8 +6,8 @@ import { constants } from 'node:os';
  * Emulates exec(2): runs a program on the same terminal, forwards signals to it and exits with its status.
  * Never rejects.
  *
- * The waiting process uses 45 MB of resident memory on Node 20. Only 9 MB of that is private; the rest is
- * Node's executable, which the kernel can evict under memory pressure.
+ * The waiting process needs little private memory. Most of its resident memory is Node's executable, which
+ * the kernel can evict.
  *
  * @param {string} program
  * @param {readonly string[]} args

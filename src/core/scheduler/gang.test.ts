@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { traitsOf } from './node-traits.ts';
-import { newRecord, registration, TestCluster } from './testing/cluster.ts';
+import { newRecord, TestCluster } from './testing/cluster.ts';
 import { notStarted, packagesFailed } from './testing/household.ts';
 
 const features = ['nodes', 'preemptible', 'restart', 'step_key'];
@@ -59,16 +58,6 @@ test('a job does not move if the command of another rank may have run', () => {
   cluster.end('r1', 'failed', notStarted);
   cluster.end('r0', 'cancelled');
   assert.deepEqual(states(), ['cancelled 1', 'failed 1']);
-});
-
-test('a node that would not wait at the start barrier gets no rank', () => {
-  const featuresOf = (names: readonly string[]) =>
-    traitsOf(registration({ features: names })).features;
-  assert.deepEqual(
-    [...featuresOf(['nodes', 'restart', 'start_barrier'])],
-    ['restart', 'start_barrier'],
-  );
-  assert.ok(featuresOf(['nodes', 'step_key']).has('nodes'));
 });
 
 test('a rank that fails because its peer was reclaimed uses up no retry', () => {

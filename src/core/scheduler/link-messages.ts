@@ -22,9 +22,6 @@ import {
 
 export const interruptionLengthMax = 512;
 
-/** The feature of the nodes that wait at the start barrier, and use the `step_key` of its response. */
-export const stepKeyFeature = 'step_key';
-
 const AttemptRefs = Type.Array(Type.Object(AttemptRef), { maxItems: taskLimits.pageSizeMax });
 
 /**

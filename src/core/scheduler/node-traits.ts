@@ -2,7 +2,6 @@
 
 import { levelOfNumber } from '../../domain/runtimes/isolation.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import { stepKeyFeature } from './link-messages.ts';
 import type { Candidate } from './placement/candidate.ts';
 import { defaultPolicy } from './placement/node-policy.ts';
 
@@ -37,16 +36,13 @@ export const unknownTraits: NodeTraits = {
 export function traitsOf(data: DataOf<'register'>): NodeTraits {
   const { platform, architecture } = data.device_info;
   const { id = '', name = '', version = '' } = data.machine?.os ?? {};
-  const features = new Set(data.features);
-  // A rank on such a node would start its command before the others are prepared.
-  if (!features.has(stepKeyFeature)) features.delete('nodes');
   return {
     platform,
     os: [platform, id, name, version].join(' '),
     architecture,
     tags: new Set(data.capabilities),
     drivers: new Set(data.drivers),
-    features,
+    features: new Set(data.features),
     isolationLevels: new Set(data.isolation_levels.map(levelOfNumber)),
     policy: data.policy ?? defaultPolicy,
   };

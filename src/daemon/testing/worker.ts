@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
-import { stepKeyFeature } from '../../core/scheduler/link-messages.ts';
 import { features } from '../../core/scheduler/placement/demand.ts';
 import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import type { TaggedImage } from '../../execution/ports.ts';
@@ -18,7 +17,6 @@ import {
 import type { JoinedNode, TestCluster } from './cluster.ts';
 
 export const registration: DataOf<'register'> = {
-  reads_uri_with_host: true,
   link_version: linkVersion,
   device_info: {
     hostname: 'h',
@@ -51,7 +49,7 @@ export const registration: DataOf<'register'> = {
 
 /** The registration of a worker on which services and Compose projects can be placed. */
 export const forServices: Partial<DataOf<'register'>> = {
-  features: [...features, stepKeyFeature],
+  features: [...features],
   policy: {
     min_role: 'submitter',
     host_network: 'permitted',

@@ -179,8 +179,6 @@ type EarlierCa = Static<typeof EarlierCa>;
 export const ClusterFacts = Type.Object({
   ca_pem: Type.Optional(pem('certificate of the current CA')),
   former_cas: Type.Optional(Type.Array(EarlierCa, { maxItems: clusterLimits.formerCasMax })),
-  /** True if the CA puts a `nodeUri` into certificates. A node then replaces one with an `opaqueNodeUri`. */
-  issues_uri_with_host: Type.Optional(Type.Boolean()),
   controllers: Type.Array(ControllerAddress, { maxItems: 64 }),
   /** Orders the versions of `controllers`. See `ControllerSet`. Absent means 0 and 0. */
   controllers_version: Type.Optional(

@@ -27,10 +27,7 @@ export function nodeUri(nodeId: string): string {
   return uriPrefix + nodeId;
 }
 
-/**
- * The URI without a host. It identifies a node in its receipts, and in the certificates of a cluster that
- * still has a node which cannot read a `nodeUri`.
- */
+/** The URI without a host. It identifies a node in its receipts, and in some stored certificates. */
 export function opaqueNodeUri(nodeId: string): string {
   return opaqueUriPrefix + nodeId;
 }

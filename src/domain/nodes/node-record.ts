@@ -29,8 +29,6 @@ export interface NodeRecord {
   readonly certificateCa?: string;
   /** Whether the node has presented that certificate since it was issued. Absent means false. */
   readonly isCertificateUsed?: boolean;
-  /** Whether the node's build accepts a `nodeUri` in a certificate. Absent means false. */
-  readonly readsUriWithHost?: boolean;
   /** The IP addresses requested for the certificate, without ports. */
   readonly addresses: readonly string[];
   readonly joinedAt: number;
@@ -64,11 +62,6 @@ export interface NodeRecord {
  */
 export function isGateway({ roles, isLent }: Pick<NodeRecord, 'roles' | 'isLent'>): boolean {
   return !isLent && (roles.includes('gateway') || roles.includes('controller'));
-}
-
-/** Whether this node keeps all certificates on the `opaqueNodeUri`. Only a worker reports its build. */
-export function needsOpaqueUri({ state, roles, readsUriWithHost }: NodeRecord): boolean {
-  return state === 'active' && roles.includes('worker') && !readsUriWithHost;
 }
 
 /** The cluster in the store (collection `settings`, id `cluster`). */

@@ -17,7 +17,7 @@ import {
 } from '../../cluster/membership/gossip/node/gossip-probe.ts';
 import { credentialsOf, validityOf } from '../../cluster/membership/identity/node/membership.ts';
 import type { ClusterDeps } from '../../cluster/membership/node.ts';
-import { caPermitsName, hasOpaqueUri, lanNames } from '../../domain/cluster/certificates.ts';
+import { caPermitsName, lanNames } from '../../domain/cluster/certificates.ts';
 import type { NodeIdentity, TlsCredentials } from '../../domain/cluster/credentials.ts';
 import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';
 import type { SelfTest } from '../../domain/runtimes/self-test.ts';
@@ -231,7 +231,6 @@ async function gatherClock(
     unresponsiveServers,
     certificate: pem === undefined ? null : validityOf(pem),
     caEndsAt: ca === undefined ? undefined : validityOf(ca).notAfter,
-    hasOpaqueUri: pem !== undefined && hasOpaqueUri(new X509Certificate(pem).toLegacyObject()),
     forbiddenName: names.find((name) => !caPermitsName(ca ?? '', name)),
   };
 }

@@ -64,7 +64,6 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     const {
       ca_pem,
       former_cas,
-      issues_uri_with_host = false,
       ...others
     } = { other_gossip_keys: [], ...info };
     await changeMembership(({ outbound: _previous, ...current }) => ({ ...current, ...others }));
@@ -73,7 +72,6 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     await certificate.follow({
       ...(ca_pem !== undefined && { ca_pem }),
       ...(former_cas !== undefined && { former_cas }),
-      issues_uri_with_host,
     });
   }
 

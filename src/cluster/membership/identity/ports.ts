@@ -9,8 +9,6 @@ export interface CertificateSubject {
   readonly isController?: boolean;
   /** Omits the `serverAuth` key usage, so that no browser accepts an untrusted node as a server. */
   readonly isClientOnly?: boolean;
-  /** Uses the `opaqueNodeUri`, which every build reads. */
-  readonly hasOpaqueUri?: boolean;
   /** The certificate's DNS name is `<name>.<domain>`. */
   readonly name: string;
   /** Additional DNS names. Names that the CA may not certify are omitted. */

@@ -1,6 +1,5 @@
 /** Controller module for the cluster CA and its rotation. */
 
-import { needsOpaqueUri } from '../../../domain/nodes/node-record.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../../platform/controller.ts';
 import { commitWith, type Step } from '../../../platform/store/controller/collection.ts';
@@ -53,7 +52,6 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
         return isExpected && id !== node().id && !enrolment.usesCurrentCa(id);
       });
     },
-    needsOpaqueUri: () => later().enrolment.listNodes().some(needsOpaqueUri),
     follow: followCa,
     notifyNodes() {
       later().broadcastClusterInfo();
@@ -67,18 +65,6 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
   const module: ControllerModule = {
     start: () => ca.start(),
     stop: () => ca.stop(),
-    onNodeChanged: () => void ca.onNodeChanged(),
-    onRegister(nodeId, { reads_uri_with_host: readsUriWithHost = false }) {
-      const { enrolment } = later();
-      if (readsUriWithHost === (enrolment.node(nodeId)?.readsUriWithHost ?? false)) return [];
-      enrolment
-        .updateNode(nodeId, () => ({ readsUriWithHost }), commitWith())
-        .catch((error: unknown) => {
-          const problem = toMusterError(error).message;
-          log.warn('cannot record which certificates a node accepts', { nodeId, problem });
-        });
-      return [];
-    },
     addEndpoints: (endpoints) =>
       endpoints.add(caEndpoints, caOperations({ ...later(), nodeDirectory, ca })),
   };

@@ -69,8 +69,6 @@ export interface ClusterCaDeps {
   replaceAuthority(replace: (alongside: readonly Write[]) => Promise<void>): Promise<void>;
   /** Whether any connected or reconnecting node still uses a certificate from a previous CA. */
   hasUnmigratedNodes(): boolean;
-  /** Whether any worker, online or not, would reject a certificate with a `nodeUri`. */
-  needsOpaqueUri(): boolean;
   /** Updates the local node's certificate and trusted CAs. */
   follow(): Promise<void>;
   /** Sends the current CA state to all connected nodes. */
@@ -103,8 +101,6 @@ export class ClusterCa implements Authority {
   /** Deadline of the current rotation phase on the monotonic clock. See `caEndMs`. */
   #endMs: number | undefined;
   readonly #steps = new Mutex(clusterLimits.enrolmentQueueMax, caQueueFull);
-  /** The value of `issues_uri_with_host` that the nodes have. */
-  #hasAnnouncedHost = true;
   #isStopped = false;
 
   constructor(deps: ClusterCaDeps) {
@@ -136,16 +132,8 @@ export class ClusterCa implements Authority {
   }
 
   /** The CA information that is sent to every node. */
-  get facts(): Required<Pick<ClusterFacts, 'ca_pem' | 'former_cas' | 'issues_uri_with_host'>> {
-    const hasHost = !this.#deps.needsOpaqueUri();
-    return { ...caFacts(this.state, this.certificatePem), issues_uri_with_host: hasHost };
-  }
-
-  /** Makes all nodes renew their certificates once the last one accepts a `nodeUri`. Never rejects. */
-  async onNodeChanged(): Promise<void> {
-    const hadHost = this.#hasAnnouncedHost;
-    this.#hasAnnouncedHost = this.facts.issues_uri_with_host;
-    if (this.#hasAnnouncedHost && !hadHost) await this.#propagate();
+  get facts(): Required<Pick<ClusterFacts, 'ca_pem' | 'former_cas'>> {
+    return caFacts(this.state, this.certificatePem);
   }
 
   checkRequest(requestPem: string): Promise<Uint8Array> {
@@ -157,8 +145,7 @@ export class ClusterCa implements Authority {
    * trusted CA. Those peers would reject names outside the previous CA's constraints, so such names
    * go into a second certificate at the end of the PEM.
    */
-  async issue(requestPem: string, requested: CertificateSubject): Promise<IssuedCertificate> {
-    const subject = { ...requested, hasOpaqueUri: !this.facts.issues_uri_with_host };
+  async issue(requestPem: string, subject: CertificateSubject): Promise<IssuedCertificate> {
     const previous = this.state.formerCas.filter((ca) => ca.isTrusted && ca.linkPem !== null);
     const names = (subject.names ?? []).filter((name) => caPermitsName(this.certificatePem, name));
     const known = names.filter((name) =>
@@ -179,7 +166,6 @@ export class ClusterCa implements Authority {
   async start(): Promise<void> {
     const { keys, clock, follow } = this.#deps;
     this.#cluster = { ...this.#cluster, ...resumeCa(this.state, clock.wallNow()) };
-    this.#hasAnnouncedHost = this.facts.issues_uri_with_host;
     await keys.destroyAllExcept(this.fingerprint);
     await follow();
     this.#scheduleCheck();

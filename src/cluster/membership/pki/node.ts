@@ -42,7 +42,7 @@ const retryMs = 10_000;
 /** Interval for comparing the local addresses and names with those in the certificate. */
 const addressCheckMs = 10_000;
 
-type CaFacts = Pick<ClusterFacts, 'ca_pem' | 'former_cas' | 'issues_uri_with_host'>;
+type CaFacts = Pick<ClusterFacts, 'ca_pem' | 'former_cas'>;
 
 /** Issues certificates in process, when the controller runs on this machine. */
 export interface Certifier {
@@ -78,7 +78,6 @@ export class NodeCertificate {
   readonly #callbacks: CertificateCallbacks;
   /** The latest CA information from the controller, or null if none has arrived since startup. */
   #clusterCas: CaFacts | null = null;
-  #issuesUriWithHost = false;
   #isHeld = false;
   #cancelCheck: () => void = () => {};
   #cancelAddressCheck: () => void = () => {};
@@ -177,13 +176,12 @@ export class NodeCertificate {
    *   CA yet.
    */
   follow(
-    { ca_pem, former_cas = [], issues_uri_with_host = false }: CaFacts,
+    { ca_pem, former_cas = [] }: CaFacts,
     isHeld = false,
   ): Promise<void> {
     if (ca_pem === undefined) return Promise.resolve();
     return this.#serialise(async () => {
       this.#clusterCas = { ca_pem, former_cas };
-      this.#issuesUriWithHost = issues_uri_with_host;
       this.#isHeld = isHeld;
       // If the current certificate would become untrusted, renew it before adopting the new CAs.
       if (this.#isSignedBy(trustedCas(this.#clusterCas))) await this.#adopt(this.#clusterCas);
@@ -299,7 +297,7 @@ export class NodeCertificate {
     const hasOutdatedMark =
       !this.#isHeld && hasControllerMark(certificate.toLegacyObject()) !== isController;
     const hasOutdatedUri =
-      !this.#isHeld && this.#issuesUriWithHost && hasOpaqueUri(certificate.toLegacyObject());
+      !this.#isHeld && hasOpaqueUri(certificate.toLegacyObject());
     return (
       hasOutdatedUri ||
       hasOutdatedTrust ||

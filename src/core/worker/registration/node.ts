@@ -27,7 +27,6 @@ import { timingOf } from '../../../platform/config/model/timing.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { Probe } from '../../nodes/inventory/ports.ts';
-import { stepKeyFeature } from '../../scheduler/link-messages.ts';
 import { features } from '../../scheduler/placement/demand.ts';
 import { unconfinedRemedies, unisolatedSetting } from '../../scheduler/placement/isolation-gap.ts';
 import { allowsUnconfined, allowsUnisolated, confinesTasks } from '../model/isolation-settings.ts';
@@ -92,7 +91,6 @@ export function registration(
     ...(config.name.text !== null && { name: config.name.text }),
     ...(reach && { reach }),
     restricted_nodes_sha256: hash('sha256', canonicalText(membership())),
-    reads_uri_with_host: true,
     device_info: { ...device, role: roles.join(','), version },
     hardware_specs: {
       cpu_cores: lending.cpus,
@@ -115,7 +113,6 @@ export function registration(
           (name !== 'links' || runs.policy.network_features.includes('ports')) &&
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
       ),
-      stepKeyFeature,
       ...(isPortable ? [] : [copiesFeature]),
       ...(runs.hasFreezer ? [freezerFeature] : []),
       ...(runs.hasRemoteMounts ? [remoteMountsFeature] : []),

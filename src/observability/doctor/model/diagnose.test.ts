@@ -184,14 +184,6 @@ test('a feature that fails its self-test is reported with the reason and a remed
     assert.match(JSON.stringify(findingFor(check, { selfTest, machine })), expected);
 });
 
-test('a certificate that Go rejects gets a warning', () => {
-  const { findings } = diagnose({
-    ...healthyFacts,
-    clock: { ...healthyFacts.clock, hasOpaqueUri: true },
-  });
-  assert.match(findings.find(({ check }) => check === 'ca')?.suggestion ?? '', /upgrade --all/);
-});
-
 test('a CA that expires within half a year gets a warning', () => {
   const findingIn = (days: number) => {
     const caEndsAt = healthyFacts.clock.now + days * 86_400_000;

@@ -137,7 +137,6 @@ function diagnoseClock(facts: ClockFacts, peers: readonly PeerFacts[]): readonly
   return [
     driftFinding(clock),
     ...caFinding(clock),
-    ...uriFinding(clock),
     ...certificateFinding(clock),
   ];
 }
@@ -145,20 +144,6 @@ function diagnoseClock(facts: ClockFacts, peers: readonly PeerFacts[]): readonly
 function caFinding({ now, caEndsAt }: ClockFacts): readonly Finding[] {
   if (caEndsAt === undefined || caEndsAt - now > caWarningMs) return [];
   return [issue('warning', 'ca', caExpiryText(caEndsAt), caRenewalAdvice)];
-}
-
-function uriFinding({ hasOpaqueUri }: ClockFacts): readonly Finding[] {
-  if (!hasOpaqueUri) return [];
-  const summary =
-    'Go 1.26 and later reject the certificates, which keep their form while a worker has an earlier build';
-  return [
-    issue(
-      'warning',
-      'ca',
-      summary,
-      'run muster upgrade --all, and upgrade or remove the nodes that are off',
-    ),
-  ];
 }
 
 /** Stands in for an NTP response if most of the machines, including this one, contradict the local clock. */

@@ -127,8 +127,6 @@ export interface ClockFacts {
   readonly certificate: Validity | null;
   /** When the cluster's CA expires, in wall-clock ms. */
   readonly caEndsAt?: number | undefined;
-  /** Whether the node certificate has an `opaqueNodeUri`. */
-  readonly hasOpaqueUri?: boolean;
   /** A DNS name of this node that the CA's name constraints exclude. */
   readonly forbiddenName?: string | undefined;
 }

@@ -46,8 +46,6 @@ export const coreMessages = defineMessages({
       remaining_ms: Type.Optional(SafeCount),
       /** Identifies the node's lists of removed and untrusted nodes. On a mismatch, it receives both. */
       restricted_nodes_sha256: Type.Optional(text(64)),
-      /** See `NodeRecord.readsUriWithHost`. */
-      reads_uri_with_host: Type.Optional(Type.Boolean()),
       device_info: NodeInfo,
       hardware_specs: HardwareSpecs,
       /** The full hardware and OS profile. */

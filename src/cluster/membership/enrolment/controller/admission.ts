@@ -23,7 +23,6 @@ import {
 import {
   type ClusterRecord,
   type NodeRecord,
-  needsOpaqueUri,
 } from '../../../../domain/nodes/node-record.ts';
 import type { NodeRole } from '../../../../domain/nodes/node-roles.ts';
 import type { Creator } from '../../../../domain/roles.ts';
@@ -258,8 +257,6 @@ export class Admission {
       certificateNotAfter: issued.notAfter,
       certificateCa: this.#deps.authority.fingerprint,
       isCertificateUsed: false,
-      // A node can join only if it accepts the controller's certificate.
-      readsUriWithHost: !this.#registry.all().some(needsOpaqueUri),
       addresses,
       joinedAt: known?.joinedAt ?? now,
       removedAt: null,

@@ -107,7 +107,6 @@ export async function createCluster(
     certificateNotAfter: issued.notAfter,
     certificateCa: authority.fingerprint,
     isCertificateUsed: false,
-    readsUriWithHost: true,
     addresses,
     joinedAt: now,
     removedAt: null,

@@ -40,7 +40,6 @@ export function testClusterCa(
     log: silent,
     keys: new MemoryAuthorityKeys(deps.clock, deps.signing),
     hasUnmigratedNodes: () => false,
-    needsOpaqueUri: () => false,
     follow: async () => {},
     notifyNodes: () => {},
     revokeCredentials: () => [],

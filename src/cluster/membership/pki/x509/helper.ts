@@ -9,7 +9,7 @@ import {
   nodeCertificateMs,
 } from '../../../../domain/cluster/certificates.ts';
 import type { KeyPurpose, ProcessKeys } from '../../../../domain/cluster/credentials.ts';
-import { nodeUri, opaqueNodeUri } from '../../../../domain/nodes/node-id.ts';
+import { nodeUri } from '../../../../domain/nodes/node-id.ts';
 import { type ProtocolOf, serveParent } from '../../../../lib/rpc/subprocess.ts';
 import type {
   AuthorityFiles,
@@ -143,10 +143,9 @@ function alternativeNames(subject: CertificateSubject, domain: string, caPem: st
   const names = (subject.names ?? []).filter((name) => caPermitsName(caPem, name));
   const all = new Set([`${subject.name}.${domain}`, ...names]);
   if (subject.nodeId === null) return [...all].map(dnsName);
-  const uriOf = subject.hasOpaqueUri ? opaqueNodeUri : nodeUri;
   const addresses = new Set(['127.0.0.1', '::1', ...subject.addresses]);
   return [
-    { type: 'url' as const, value: uriOf(subject.nodeId) },
+    { type: 'url' as const, value: nodeUri(subject.nodeId) },
     ...[...all.add('localhost')].map(dnsName),
     ...[...addresses]
       .filter(isPermittedAddress)

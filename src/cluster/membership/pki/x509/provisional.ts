@@ -1,7 +1,6 @@
 /** Lets a controller certify itself: an election needs valid certificates, and a renewal needs a leader. */
 import { X509Certificate } from 'node:crypto';
 import { trustedCas } from '../../../../domain/cluster/ca-rotation.ts';
-import { hasOpaqueUri } from '../../../../domain/cluster/certificates.ts';
 import type { JoinAnswer } from '../../../../domain/cluster/join-messages.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';
 import { readAuthorityFiles } from '../../identity/authority-files.ts';
@@ -33,7 +32,6 @@ export async function issueProvisional(
     name: node.name,
     addresses: [],
     isController: true,
-    hasOpaqueUri: hasOpaqueUri(new X509Certificate(membership.certificate_pem).toLegacyObject()),
   };
   return (await authority.issue(requestPem, subject)).pem;
 }
