@@ -100,7 +100,7 @@ test('a sweep is corrected, repaired through an element, and deleted', async () 
   await assertFitsPhone();
   const path = new URL(page.url()).pathname;
   await page.getByRole('region', { name: 'Failures' }).getByRole('link', { name: '#2' }).click();
-  await panel.getByText('Element #2 of').waitFor();
+  await panel.getByText('Item #2 of').waitFor();
   await button('Edit and run…').click();
   assert.equal(await panel.getByLabel('Values for {}').inputValue(), '500');
   await page.goBack();

@@ -55,7 +55,7 @@ test('a submitter runs a sweep over a share, reruns its failed items and downloa
   await failures.waitFor({ state: 'detached' });
   await page.getByRole('group', { name: /6 attempts, 2 repeated$/ }).waitFor();
 
-  const rows = page.getByRole('table', { name: 'Elements' }).locator('tbody tr');
+  const rows = page.getByRole('table', { name: 'Items' }).locator('tbody tr');
   await rows.getByText('converted b.txt').waitFor();
   await rows.getByText('converted e.txt').waitFor();
   assert.deepEqual(await rows.locator('[data-title="Value"]').allInnerTexts(), [

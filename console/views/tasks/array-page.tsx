@@ -258,7 +258,7 @@ function Details({ array, onChanged }: ArrayProps & { readonly onChanged: () => 
         <LoadingOrError error={elements.error.value} />
       ) : (
         <PlainTable
-          label="Elements"
+          label="Items"
           rows={elements.data.value.items}
           keyOf={({ index }) => String(index)}
           columns={columnsOf(array, elements.data.value.items)}

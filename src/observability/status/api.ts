@@ -38,7 +38,7 @@ export const Status = namedObject('Status', {
     { running: Count, waiting: Count, replicas_running: Count },
     {
       description:
-        'the unfinished tasks; unlike in `tasks`, replicas are separate, and an element of a job array waits until its node starts it',
+        'the unfinished tasks; unlike in `tasks`, replicas are separate, and an item of a job array waits until its node starts it',
     },
   ),
   services: Type.Object({

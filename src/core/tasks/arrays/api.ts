@@ -22,7 +22,7 @@ export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancell
 
 const NodeTotals = Type.Object({
   node: Type.String(),
-  done: Type.Integer({ minimum: 0, description: 'number of elements that have completed on it' }),
+  done: Type.Integer({ minimum: 0, description: 'number of items that have completed on it' }),
   failed_attempts: Count,
   avoided_because: Type.Optional(
     Type.String({
@@ -64,7 +64,7 @@ export const JobArray = namedObject('JobArray', {
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
   owner: Type.String(),
   command: Texts,
-  count: Type.Integer({ minimum: 1, description: 'number of elements' }),
+  count: Type.Integer({ minimum: 1, description: 'number of items' }),
   preparing_nodes: Type.Optional(
     Type.Array(Type.String(), {
       description:
@@ -72,15 +72,15 @@ export const JobArray = namedObject('JobArray', {
     }),
   ),
   is_multi_node: Type.Boolean({
-    description: 'whether the elements are the ranks of a multi-node job, with indexes from 0',
+    description: 'whether the items are the ranks of a multi-node job, with indexes from 0',
   }),
-  done: Type.Integer({ minimum: 0, description: 'number of completed elements' }),
+  done: Type.Integer({ minimum: 0, description: 'number of completed items' }),
   failed: Count,
   cancelled: Count,
   running: Count,
   nodes: Type.Optional(
     Type.Array(NodeTotals, {
-      description: `the results on the first ${talliedNodesMax} nodes that had any, those with the most completed elements first`,
+      description: `the results on the first ${talliedNodesMax} nodes that had any, those with the most completed items first`,
     }),
   ),
   is_paused: Type.Optional(
@@ -105,7 +105,7 @@ export const JobArray = namedObject('JobArray', {
     }),
   ),
   outputs_keyed_by: Type.Enum(['name', 'index', 'node', 'rank'], {
-    description: 'how the output files of different elements are distinguished',
+    description: 'how the output files of different items are distinguished',
   }),
   common_outputs: Type.Optional(
     Type.Array(Type.String(), { description: 'the `outputs` that have no placeholder' }),
@@ -133,7 +133,7 @@ export const JobArrayResult = namedObject('JobArrayResult', {
   stderr: Output,
   ...optional({
     is_replaced: Type.Boolean({
-      description: 'whether a retry runs, or has run, the element again',
+      description: 'whether a retry runs, or has run, the item again',
     }),
     values: Type.Array(Type.String(), {
       description: 'with `files`, or if the task has not completed: the values of its item',
@@ -168,7 +168,7 @@ const TimelineAttempt = Type.Object({
   }),
   node: Type.String(),
   state: Type.String({ description: 'state of the attempt' }),
-  is_retry: Type.Boolean({ description: 'whether the element has an earlier attempt' }),
+  is_retry: Type.Boolean({ description: 'whether the item has an earlier attempt' }),
   started_ms: Count,
   ended_ms: Type.Integer({ description: 'the present time, if the attempt is running' }),
 });
@@ -344,7 +344,7 @@ export const arrays = defineEndpoints('tasks', {
   }),
   results: endpoint({
     route: 'GET /arrays/:id/results',
-    summary: 'List the results and output of the finished elements of a job array',
+    summary: 'List the results and output of the finished items of a job array',
     description: `Returns at most ${resultsMax} results. Repeat with \`after\` until the job array has finished and no results remain.`,
     role: 'viewer',
     input: {
@@ -352,7 +352,7 @@ export const arrays = defineEndpoints('tasks', {
       ...optional({
         order: Type.Enum(['ended', 'index'], {
           description:
-            '`ended` (default): order of completion; `index`: each element once all earlier ones have finished',
+            '`ended` (default): order of completion; `index`: each item once all earlier ones have finished',
         }),
         after: Type.Integer({
           minimum: -1,
@@ -369,7 +369,7 @@ export const arrays = defineEndpoints('tasks', {
   }),
   elements: listEndpoint({
     route: 'GET /arrays/:id/elements',
-    summary: 'List all elements of a job array in index order',
+    summary: 'List all items of a job array in index order',
     role: 'viewer',
     input: { id: Id },
     output: refTo(JobArrayElement),
@@ -385,13 +385,13 @@ export const arrays = defineEndpoints('tasks', {
     route: 'GET /arrays/:id/inputs',
     summary: 'List the input files that a retry of a job array can replace',
     description:
-      'These are the common files, and those of the failed and cancelled elements. Files in `sync` or `input_directories` are not listed.',
+      'These are the common files, and those of the failed and cancelled items. Files in `sync` or `input_directories` are not listed.',
     role: 'owner',
     input: {
       id: Id,
       with_completed: Type.Optional(
         Type.Boolean({
-          description: 'add the files of the completed elements that a retry would run again',
+          description: 'add the files of the completed items that a retry would run again',
         }),
       ),
     },
@@ -403,7 +403,7 @@ export const arrays = defineEndpoints('tasks', {
     role: 'owner',
     input: {
       id: Id,
-      index: Type.Optional({ ...index, description: 'include only this element' }),
+      index: Type.Optional({ ...index, description: 'include only this item' }),
     },
     output: Type.Object({
       spec: refTo(Spec),
@@ -435,7 +435,7 @@ export const arrays = defineEndpoints('tasks', {
   }),
   cancel: endpoint({
     route: 'POST /arrays/:id/cancel',
-    summary: 'Cancel a job array, including elements that have not started',
+    summary: 'Cancel a job array, including items that have not started',
     role: 'owner',
     input: { id: Id },
     output: refTo(JobArray),
@@ -443,7 +443,7 @@ export const arrays = defineEndpoints('tasks', {
   }),
   restart: endpoint({
     route: 'POST /arrays/:id/restart',
-    summary: 'Stop the running elements of a job array and queue them again',
+    summary: 'Stop the running items of a job array and queue them again',
     role: 'owner',
     input: { id: Id },
     output: refTo(JobArray),
@@ -451,9 +451,9 @@ export const arrays = defineEndpoints('tasks', {
   }),
   retry: endpoint({
     route: 'POST /arrays/:id/retry',
-    summary: 'Retry the failed and cancelled elements of a job array',
+    summary: 'Retry the failed and cancelled items of a job array',
     description:
-      'Completed elements also run again if their outputs are no longer stored. Those that the owner has fetched do so only if there is nothing else to retry.',
+      'Completed items also run again if their outputs are no longer stored. Those that the owner has fetched do so only if there is nothing else to retry.',
     role: 'owner',
     input: { id: Id, ...retryFields },
     output: refTo(JobArray),

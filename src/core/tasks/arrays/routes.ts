@@ -27,8 +27,8 @@ function arrayArchiveRoutes(app: App, arrays: ArrayOperations, stopping: AbortSi
           'tasks',
           'Download all results of a job array',
           'viewer',
-          'A ZIP archive with one directory per element, containing its output files, stdout and stderr. ' +
-            '`items.csv` has the values of each element, and `MISSING.txt` lists any missing results and the reasons.',
+          'A ZIP archive with one directory per item, containing its output files, stdout and stderr. ' +
+            '`items.csv` has the values of each item, and `MISSING.txt` lists any missing results and the reasons.',
         ),
         params: IdParams,
         response: contentResponses('The ZIP archive', type),

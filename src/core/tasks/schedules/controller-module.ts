@@ -119,7 +119,11 @@ export function scheduleOperations(
     const fileSizes = await blobAccess.sizesOf(caller, [requested], { stored });
     return () => {
       const known = replaceable(caller).get(name);
-      const spec = admission.admit(requested, { caller, fileSizes, work: known });
+      // The name may only stand for the schedule; see `replaceable`.
+      const { name: _name, ...unnamed } = requested;
+      const ownName = known ? known.spec.name : requested.name;
+      const named = { ...unnamed, ...(ownName !== undefined && { name: ownName }) };
+      const spec = admission.admit(named, { caller, fileSizes, work: known });
       if (known) admission.check(['restart'], spec, { caller, work: known });
       else
         checkOwnerQuota(

@@ -40,7 +40,7 @@ const jobArrayResults = readOnlyTool({
   name: 'job_array_results',
   title: 'Wait for a job array and read its results',
   description:
-    `Waits for a job array, then returns its progress and up to ${resultsPerCall} finished elements with the end ` +
+    `Waits for a job array, then returns its progress and up to ${resultsPerCall} finished items with the end ` +
     'of their output. To get more, pass the `rank` of the last result as `after`.',
   tag: 'tasks',
   input: Type.Object(
@@ -102,7 +102,7 @@ const runJobArray = tool({
 const controlJobArray = tool({
   name: 'control_job_array',
   title: 'Cancel or retry a job array',
-  description: 'Cancels all unfinished elements, or retries the failed and cancelled ones.',
+  description: 'Cancels all unfinished items, or retries the failed and cancelled ones.',
   role: 'submitter',
   tag: 'tasks',
   effect: 'destroys',

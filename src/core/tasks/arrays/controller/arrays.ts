@@ -410,7 +410,7 @@ export class JobArrays implements Reconciler {
     } else if (array.skipped) {
       for (const { record } of active) {
         if (record.cancelReason === null && isSkipped(array, record.group?.index ?? -1))
-          out.stop.push({ taskId: record.id, reason: 'the element was cancelled' });
+          out.stop.push({ taskId: record.id, reason: 'the item was cancelled' });
       }
     }
     const placed = active.filter(({ isPlaced }) => isPlaced).length;

@@ -25,7 +25,7 @@ export async function definitionOf(
   if (spec.nodes !== undefined) return { spec };
   const position = index === undefined ? undefined : positionOfIndex(array, index);
   if (position !== undefined && (position >= array.count || indexOf(array, position) !== index))
-    throw new MusterError('NOT_FOUND', `job array ${array.id} has no element ${index}`);
+    throw new MusterError('NOT_FOUND', `job array ${array.id} has no item ${index}`);
   if (position !== undefined && isPinned(array))
     return { spec: withoutControllerFields(elementSpec(array, position)) };
   const common = {

@@ -59,7 +59,7 @@ export class ElementChecks {
     if (elements.length * filesPerElement > taskLimits.arrayFilesMax) {
       throw invalid(
         'the job array has too many files in total',
-        `${elements.length} elements with up to ${filesPerElement} files each; the limit is ${taskLimits.arrayFilesMax}`,
+        `${elements.length} items with up to ${filesPerElement} files each; the limit is ${taskLimits.arrayFilesMax}`,
       );
     }
     await this.#checkFiles(caller, array, elements, sizes);

@@ -32,5 +32,5 @@ test('malformed, empty and oversized selections are rejected', () => {
   for (const text of ['', '1,', '1-3%', '%2', '1%2,3', '1-3:0', 'a', '1-3%2%2'])
     assert.equal(parseArraySelection(text), undefined, text);
   assert.throws(() => arrayOf('1,5-3'), /the array is empty/);
-  assert.throws(() => arrayOf('1-600000,700000-1300000'), /too many elements/);
+  assert.throws(() => arrayOf('1-600000,700000-1300000'), /too many items/);
 });

@@ -41,8 +41,8 @@ export function indexesOf(
 ): Pick<ArrayRecord, 'count' | 'first' | 'step' | 'indexes' | 'listBytes'> {
   const count = ranges.reduce((sum, range) => sum + countOf(range), 0);
   if (count > taskLimits.arrayElementsMax) {
-    throw new MusterError('INVALID_ARGUMENT', 'the array has too many elements', {
-      details: `the array has ${count} elements; the limit is ${taskLimits.arrayElementsMax}`,
+    throw new MusterError('INVALID_ARGUMENT', 'the array has too many items', {
+      details: `the array has ${count} items; the limit is ${taskLimits.arrayElementsMax}`,
     });
   }
   const [only, ...others] = ranges;
