@@ -142,7 +142,9 @@ describe('a cluster that the baseline has created', () => {
   });
 
   test('lists the same after the upgrade of its nodes, whose work continues', async () => {
-    await Promise.all([nas, pi].map(({ run }) => run(`muster upgrade ${current}; muster down; muster up --detach`)));
+    await Promise.all(
+      [nas, pi].map(({ run }) => run(`muster upgrade ${current}; muster down; muster up --detach`)),
+    );
     await untilServing();
     for (const name of ['nas', 'pi'])
       assert.equal((await json(`muster nodes show ${name}`)).version, await versionOf(current));

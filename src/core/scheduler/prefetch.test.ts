@@ -111,3 +111,9 @@ test('work that would not get the slot does not end the prefetching', () => {
   assert.deepEqual(recallsOf(cluster), []);
   assert.equal(assigned().length, 4);
 });
+
+test('a waiting task of equal priority also ends the prefetching', () => {
+  const { cluster } = afterFirst();
+  cluster.add(oneCpu);
+  assert.equal(recallsOf(cluster).length, 3);
+});

@@ -61,11 +61,7 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     if (controller()) return;
     // Leave the CAs to `certificate.follow` below, because the node must have a certificate from
     // one of the new CAs before it switches to them.
-    const {
-      ca_pem,
-      former_cas,
-      ...others
-    } = { other_gossip_keys: [], ...info };
+    const { ca_pem, former_cas, ...others } = { other_gossip_keys: [], ...info };
     await changeMembership(({ outbound: _previous, ...current }) => ({ ...current, ...others }));
     gossip.useKeys(gossipKeys(config, membership()));
     await deps.onReachKnown();

@@ -175,10 +175,7 @@ export class NodeCertificate {
    * @param isHeld Keeps the current certificate for now, because other nodes do not trust the new
    *   CA yet.
    */
-  follow(
-    { ca_pem, former_cas = [] }: CaFacts,
-    isHeld = false,
-  ): Promise<void> {
+  follow({ ca_pem, former_cas = [] }: CaFacts, isHeld = false): Promise<void> {
     if (ca_pem === undefined) return Promise.resolve();
     return this.#serialise(async () => {
       this.#clusterCas = { ca_pem, former_cas };
@@ -296,8 +293,7 @@ export class NodeCertificate {
     const isController = controllers.some(({ node_id: id }) => id === node.id);
     const hasOutdatedMark =
       !this.#isHeld && hasControllerMark(certificate.toLegacyObject()) !== isController;
-    const hasOutdatedUri =
-      !this.#isHeld && hasOpaqueUri(certificate.toLegacyObject());
+    const hasOutdatedUri = !this.#isHeld && hasOpaqueUri(certificate.toLegacyObject());
     return (
       hasOutdatedUri ||
       hasOutdatedTrust ||

@@ -134,11 +134,7 @@ const driftWarningMs = 1000;
 /** Checks the clock offset and the validity period of the node certificate. */
 function diagnoseClock(facts: ClockFacts, peers: readonly PeerFacts[]): readonly Finding[] {
   const clock = facts.responses.length > 0 ? facts : { ...facts, responses: timeOfPeers(peers) };
-  return [
-    driftFinding(clock),
-    ...caFinding(clock),
-    ...certificateFinding(clock),
-  ];
+  return [driftFinding(clock), ...caFinding(clock), ...certificateFinding(clock)];
 }
 
 function caFinding({ now, caEndsAt }: ClockFacts): readonly Finding[] {

@@ -20,10 +20,7 @@ import {
   publicKeyBytes,
   uniqueNodeName,
 } from '../../../../domain/nodes/node-id.ts';
-import {
-  type ClusterRecord,
-  type NodeRecord,
-} from '../../../../domain/nodes/node-record.ts';
+import { type ClusterRecord, type NodeRecord } from '../../../../domain/nodes/node-record.ts';
 import type { NodeRole } from '../../../../domain/nodes/node-roles.ts';
 import type { Creator } from '../../../../domain/roles.ts';
 import { MusterError } from '../../../../lib/errors.ts';
