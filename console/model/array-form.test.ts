@@ -33,7 +33,7 @@ test('{} without values, and a file among the packages, are errors at their fiel
 });
 
 test('a single task cannot have {}, unless it is quoted or its program replaces it', () => {
-  const isValid = (command) => elementsOf({ ...emptyForm, command }).ok;
+  const isValid = (command: string) => elementsOf({ ...emptyForm, command }).ok;
   assert.deepEqual(['echo value={}', "echo '{}'", 'find . -exec wc {} +'].map(isValid), [
     false,
     true,

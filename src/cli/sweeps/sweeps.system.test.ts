@@ -12,16 +12,17 @@ const bind = `127.45.${(process.pid >> 8) % 256}.${process.pid % 256}`;
 const directory = await mkdtemp(join(tmpdir(), 'sweeps-'));
 const home = join(directory, 'home');
 const cwd = join(directory, 'project');
-const muster = (line) =>
-  runCli(splitWords(line), { home, cwd, env: { XDG_CACHE_HOME: join(directory, 'cache') } });
-async function succeed(line) {
+const muster = (line: string) =>
+  runCli(splitWords(line) ?? [], { home, cwd, env: { XDG_CACHE_HOME: join(directory, 'cache') } });
+async function succeed(line: string) {
   const { code, stdout, stderr } = await muster(line);
   assert.equal(code, 0, stderr);
   return stdout.trim();
 }
-const json = async (line) => JSON.parse(await succeed(`${line} --format json`));
-const read = (path) => readFile(join(cwd, path), 'utf8');
-const map = (values) => muster(`map --name trees ./train.sh --depth {} ::: ${values}`);
+const json = async (line: string): Promise<Record<string, unknown>[]> =>
+  JSON.parse(await succeed(`${line} --format json`));
+const read = (path: string) => readFile(join(cwd, path), 'utf8');
+const map = (values: string) => muster(`map --name trees ./train.sh --depth {} ::: ${values}`);
 
 before(async () => {
   await mkdir(join(cwd, 'lib'), { recursive: true });
@@ -50,7 +51,7 @@ test('the table has the items of all sweeps with a name, in every format', async
       ['g2.1', 6, 6],
     ],
   );
-  assert.notEqual(rows[0].code, rows[2].code);
+  assert.notEqual(rows[0]?.['code'], rows[2]?.['code']);
   assert.match(
     await succeed('show trees'),
     /\ng1\.2 +8 +78 +-1 +completed .*\n3 items of 2 job arrays: .* CPU time$/s,
@@ -59,7 +60,7 @@ test('the table has the items of all sweeps with a name, in every format', async
     await succeed("show g1 --filter 'auc<75' --format csv"),
     /^id,depth,auc,'=1\+1,state,.*\ng1\.1,4,74,-1,[^\n]*$/,
   );
-  assert.equal((await json('show trees')).id, 'g2');
+  assert.partialDeepStrictEqual(await json('show trees'), { id: 'g2' });
   assert.match(await succeed('logs g1 --tag'), /^4\t\{"auc": 74.*\n8\t\{"auc": 78/);
 });
 
@@ -82,8 +83,8 @@ test('the code of a run can be listed, fetched and compared', async () => {
     /1 input would replace other files/,
   );
   assert.equal(await read('lib/features'), 'bonus=0\n');
-  const differences = (await json('tasks compare g1.1 g2.1')).map(
-    ({ kind, name }) => `${kind} ${name}`,
+  const differences = (await json('tasks compare g1.1 g2.1')).map(({ kind, name }) =>
+    [kind, name].join(' '),
   );
   assert.ok(
     ['setting command', 'input lib/größe 1', 'output model-6'].every((it) =>

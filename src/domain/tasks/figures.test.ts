@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { figureLimits, figuresIn } from './figures.ts';
 
-const figures = (text, isWhole = true) => {
+const figures = (text: string, isWhole = true) => {
   const found = figuresIn(text, isWhole);
   return found && Object.fromEntries(found);
 };
@@ -22,7 +22,7 @@ test('the last line that is a JSON object has the figures', () => {
     ['{"test": {"auc": 1, "by": {"a": 2, "too": {"deep": 3}}}}', { 'test.auc': 1, 'test.by.a': 2 }],
     ['{"text": "1", "flag": true, "list": [1], "none": null, "": 1}', {}],
     ['auc 0.9', undefined],
-  ])
+  ] as const)
     assert.deepEqual(figures(text), expected, text);
 });
 
@@ -34,5 +34,5 @@ test('figures are bounded, and any name is only a name', () => {
   const many = Object.fromEntries(Array.from({ length: 1000 }, (_, at) => [`f${at}`, at]));
   assert.equal(figuresIn(JSON.stringify(many), true)?.size, figureLimits.countMax);
   assert.deepEqual(figures(`{"${'x'.repeat(100)}": 1}`), {});
-  assert.deepEqual([...figuresIn('{"__proto__": 1}', true)], [['__proto__', 1]]);
+  assert.deepEqual([...(figuresIn('{"__proto__": 1}', true) ?? [])], [['__proto__', 1]]);
 });

@@ -3,7 +3,6 @@
  * `diagnose`.
  */
 
-import { X509Certificate } from 'node:crypto';
 import type { NetworkView, RunningNodeView } from '../../cluster/membership/discovery/api.ts';
 import { listenPassively } from '../../cluster/membership/discovery/node/discover.ts';
 import type { MemberView } from '../../cluster/membership/gossip/api.ts';

@@ -17,12 +17,12 @@ after(() => fs.rmSync(top, { recursive: true }));
 const item = { values: ['in'], index: 1 };
 const plan = { recipe: 'gzip', usesIndex: false };
 /** The time differs from that of the recorded write, however coarse the file system's clock is. */
-function write(path, content) {
+function write(path: string, content: string) {
   fs.writeFileSync(path, content);
   fs.utimesSync(path, 1, 1);
 }
 
-const cases = [
+const cases: [string, boolean, () => { inputs?: string[]; recipe?: string } | void][] = [
   ['nothing has changed', true, () => {}],
   ['the input was written again with the same content', true, () => write('in', 'in')],
   ['an unrelated file has appeared', true, () => write('other', '')],
@@ -39,7 +39,7 @@ for (const [change, isUpToDate, make] of cases)
   test(`an item is ${isUpToDate ? 'up to date' : 'due'} if ${change}`, async (t) => {
     process.chdir(fs.mkdtempSync(join(top, 'case-')));
     t.after(() => process.chdir(start));
-    const statesOf = (path) => {
+    const statesOf = (path: string) => {
       fs.writeFileSync(path, path);
       return [resultState('.', path, hash('sha256', path))];
     };

@@ -1,8 +1,7 @@
 /** Controller module for the cluster CA and its rotation. */
 
-import { toMusterError } from '../../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../../platform/controller.ts';
-import { commitWith, type Step } from '../../../platform/store/controller/collection.ts';
+import type { Step } from '../../../platform/store/controller/collection.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import type { Events } from '../../events/controller.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';

@@ -4,23 +4,27 @@ import { hash } from 'node:crypto';
 import { after, test } from 'node:test';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../../daemon/testing/worker.ts';
+import type { SweepTableView } from './api.ts';
 
 const { cluster, client } = await startCluster();
 const [key, stranger] = [await cluster.key('submitter'), await cluster.key('submitter')];
 const worker = new TestWorker(cluster, await cluster.join('nas'));
 after(() => worker.http.close());
 
-const call = (method, path, options = {}) =>
+const call = (method: string, path: string, options = {}) =>
   client.call(method, `/api/v1/${path}`, { key, ...options });
-const read = async (path, options) => (await call('GET', path, options)).json.data;
 
-async function upload(body) {
+async function upload(body: string) {
   const sha256 = hash('sha256', body);
   await call('PUT', `blobs/${sha256}`, { body });
   return { path: 'train.sh', sha256, size_bytes: body.length };
 }
 
-async function sweep(code, scores, options = {}) {
+async function sweep(
+  code: string | undefined,
+  scores: Record<string, number | null>,
+  options = {},
+) {
   const spec = {
     name: 'trees',
     command: ['train', '--lr', '{}'],
@@ -35,8 +39,8 @@ async function sweep(code, scores, options = {}) {
   return id;
 }
 
-async function cells(query, ...names) {
-  const { columns, rows } = await read(`arrays/${query}`);
+async function cells(query: string, ...names: string[]) {
+  const { columns, rows }: SweepTableView = (await call('GET', `arrays/${query}`)).json.data;
   return rows.map((row) => names.map((name) => row[columns.findIndex((it) => it.name === name)]));
 }
 

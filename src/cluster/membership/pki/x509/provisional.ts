@@ -1,5 +1,4 @@
 /** Lets a controller certify itself: an election needs valid certificates, and a renewal needs a leader. */
-import { X509Certificate } from 'node:crypto';
 import { trustedCas } from '../../../../domain/cluster/ca-rotation.ts';
 import type { JoinAnswer } from '../../../../domain/cluster/join-messages.ts';
 import type { Clock } from '../../../../lib/ports/clock.ts';

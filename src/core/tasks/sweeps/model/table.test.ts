@@ -3,9 +3,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parametersFor } from './parameters.ts';
 import { filtered, sorted } from './query.ts';
-import { columnsOf, totalsOf } from './table.ts';
+import { columnsOf, type Run, totalsOf } from './table.ts';
 
-const run = (index, parameters, figures, more = {}) => ({
+const run = (
+  index: number,
+  parameters: Record<string, string>,
+  figures: Record<string, number>,
+  more: Partial<Run> = {},
+): Run => ({
   id: `g1.${index}`,
   taskId: `t${index}`,
   index,
@@ -28,8 +33,8 @@ test('a value is named after the flag or variable that receives it', () => {
     ['train -n {}', ['a'], ['n']],
     ['train {1} --out {2}.pt', ['a', 'b'], ['value1', 'value2']],
     ['train --x {1} --x {2}', ['a', 'b'], ['x', 'value2']],
-    ['gzip {}', Array(100).fill('a'), ['value']],
-  ])
+    ['gzip {}', Array<string>(100).fill('a'), ['value']],
+  ] as const)
     assert.deepEqual(
       parametersFor(['sh', '-c', script])(values).map(([name]) => name),
       names,
@@ -38,9 +43,9 @@ test('a value is named after the flag or variable that receives it', () => {
 });
 
 test('a value becomes a number only if that loses nothing', () => {
-  const cellOf = (value) => {
-    const runs = [run(1, { x: value }, {})];
-    return columnsOf(runs)[1].cellOf(runs[0]);
+  const cellOf = (value: string) => {
+    const one = run(1, { x: value }, {});
+    return columnsOf([one])[1]?.cellOf(one);
   };
   for (const text of ['0', '-2', '0.1', '1.0', '1e-3', '.5'])
     assert.equal(cellOf(text), Number(text));
@@ -65,7 +70,7 @@ const runs = [
   run(10, { lr: '0.02', kind: 'c' }, { auc: -1 }, { isReused: true }),
 ];
 const columns = columnsOf(runs);
-const indexesOf = (some) => some.map(({ index }) => index);
+const indexesOf = (some: readonly Run[]) => some.map(({ index }) => index);
 
 test('rows sort by any columns, and empty cells come last', () => {
   for (const [sort, expected] of [
@@ -73,7 +78,7 @@ test('rows sort by any columns, and empty cells come last', () => {
     ['-auc', [9, 1, 10, 2]],
     ['lr,-duration', [10, 2, 1, 9]],
     ['-id', [10, 9, 2, 1]],
-  ])
+  ] as const)
     assert.deepEqual(indexesOf(sorted(runs, columns, sort)), expected, sort);
   assert.throws(() => sorted(runs, columns, 'acc'), {
     details: /its columns are: id, lr, kind, auc/,
@@ -90,7 +95,7 @@ test('rows are filtered by conditions', () => {
     ['lr~au', [9]],
     ['lr<1', [1, 2, 10]],
     ['duration<=2s,memory>1g', [2]],
-  ])
+  ] as const)
     assert.deepEqual(indexesOf(filtered(runs, columns, filter)), expected, filter);
   for (const filter of ['auc', 'auc>high', 'duration>soon', '=1'])
     assert.throws(() => filtered(runs, columns, filter), { code: 'INVALID_ARGUMENT' }, filter);
