@@ -28,8 +28,9 @@ async function capture(
   path: string,
   file: string,
   texts: readonly (string | RegExp)[],
+  height = 800,
 ): Promise<void> {
-  const page = await openPage(browser, signinLink, [], { viewport: { width: 1366, height: 800 } });
+  const page = await openPage(browser, signinLink, [], { viewport: { width: 1366, height } });
   await page.goto(new URL(path, signinLink).href);
   for (const text of texts) await page.getByText(text).first().waitFor();
   await page.screenshot({ path: join(repository, 'docs', file) });
@@ -102,7 +103,39 @@ async function captureForGuides(): Promise<void> {
   }
 }
 
+/** The tutorial's picture has the two sweeps of the tutorial. */
+async function captureForTutorial(): Promise<void> {
+  const node = await startMuster('127.64.0.1', undefined, { MUSTER_NAME: 'desktop' });
+  const flags = [
+    '--name',
+    'sweep',
+    '--input',
+    join(repository, 'examples/sweep/train.py'),
+    '--checkpoint',
+    'ckpt',
+    '--discard-changes',
+  ];
+  const command = 'python3 train.py --lr {1} --momentum {2}';
+  try {
+    for (const rates of [
+      ['0.01', '0.1'],
+      ['0.03', '0.3'],
+    ])
+      await node.muster('map', ...flags, command, ':::', ...rates, ':::', '0', '0.9');
+    await capture(
+      await node.signinLink(),
+      '/arrays/g2?sort=loss',
+      'tutorials/parameter-sweep.png',
+      ['8 items of 2 job arrays'],
+      1000,
+    );
+  } finally {
+    await node.stop();
+  }
+}
+
 try {
+  await captureForTutorial();
   await captureForReadme();
   await captureForGuides();
 } finally {

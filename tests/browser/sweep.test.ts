@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { chmod, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { controlFindings } from './page-checks.ts';
+import { axeFindings, controlFindings } from './page-checks.ts';
 import { openConsole, openPage } from './test-browser.ts';
 
 const { muster, browser, page: admin, pageErrors } = await openConsole('127.0.6.49');
@@ -68,6 +68,28 @@ test('a submitter runs a sweep over a share, reruns its failed items and downloa
   const saving = page.waitForEvent('download');
   await rows.nth(1).getByRole('link', { name: 'Download result.txt' }).click();
   assert.equal(await readFile(await (await saving).path(), 'utf8'), 'CONTENT OF B.TXT\n');
+  assert.deepEqual(pageErrors, []);
+});
+
+test('the figures of a sweep have a table and a plot, whose points open their runs', async () => {
+  const script = 'n={}; echo "{\\"<b>square\\": $((n * n))}"';
+  await muster.muster('map', '--name', 'squares', '--no-sync', script, ':::', '1', '3', '2');
+  const { id } = JSON.parse(await muster.muster('show', 'squares', '--format', 'json'));
+  await admin.goto(`${muster.origin}/arrays/${id}`);
+  const results = admin.getByRole('region', { name: 'Results' });
+  await results.getByRole('button', { name: '<b>square' }).click();
+  await results.locator('tbody tr').first().getByText(`${id}.2`).waitFor();
+  await results.getByRole('searchbox').fill('n>1');
+  await results.getByText(/^2 items/).waitFor();
+  const saving = admin.waitForEvent('download');
+  await results.getByRole('button', { name: 'Export CSV' }).click();
+  assert.match(
+    await readFile(await (await saving).path(), 'utf8'),
+    /^id,n,<b>square,.*\r\n.*\.2,3,9,.*\r\n.*\.3,2,4,.*\r\n$/,
+  );
+  assert.deepEqual(await axeFindings(admin, '.sweep-results'), []);
+  await results.getByRole('link', { name: `${id}.2: n 3, <b>square 9` }).click();
+  await admin.getByText('Item #2 of').waitFor();
   assert.deepEqual(pageErrors, []);
 });
 

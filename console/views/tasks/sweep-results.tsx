@@ -138,7 +138,11 @@ function Rows({
                 {columns.map((column) => {
                   const text = sanitise(cellText(column, row[column.at]));
                   return (
-                    <td key={column.name} class={classOf(column)}>
+                    <td
+                      key={column.name}
+                      class={classOf(column)}
+                      data-title={sanitise(titleOf(column))}
+                    >
                       {column.name === 'id' ? (
                         <a href={`/tasks/${row[taskAt]}`}>{text}</a>
                       ) : column.name === 'state' ? (

@@ -35,8 +35,7 @@ const SweepTable = namedObject('SweepTable', {
 });
 export type SweepTableView = Wire<typeof SweepTable>;
 
-const queryText = (description: string) =>
-  Type.String({ minLength: 1, maxLength: 1000, description });
+const queryText = (description: string) => Type.String({ maxLength: 1000, description });
 
 export const sweeps = defineEndpoints('tasks', {
   table: endpoint({

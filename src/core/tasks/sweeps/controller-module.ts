@@ -81,8 +81,8 @@ export function sweepsModule(deps: SweepsDeps): SweepsModule {
     }
     const all = parts.flat();
     const columns = columnsOf(all);
-    const matching = filter === undefined ? all : filtered(all, columns, filter);
-    const inOrder = sort === undefined ? matching : sorted(matching, columns, sort);
+    const matching = filter ? filtered(all, columns, filter) : all;
+    const inOrder = sort ? sorted(matching, columns, sort) : matching;
     const count = Math.min(limit, Math.floor(sweepLimits.cellsPerResponseMax / columns.length));
     return {
       arrays: selected.map((it) => it.id),

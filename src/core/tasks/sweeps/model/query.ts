@@ -6,11 +6,12 @@ import { parseSize } from '../../../../lib/size.ts';
 import { sweepLimits } from '../limits.ts';
 import type { Cell, Column, Run } from './table.ts';
 
-/** A column of the run can be named without its unit, such as `cpu` for `cpu_ms`. */
+/** A name can be in the capitals of a table's heading, and can lack its unit, as `cpu` does for `cpu_ms`. */
 function findColumn(columns: readonly Column[], name: string): Column {
   const found =
     columns.find((it) => it.name === name) ??
-    columns.find((it) => it.unit !== undefined && it.name.startsWith(`${name}_`));
+    columns.find((it) => it.name.toLowerCase() === name.toLowerCase()) ??
+    columns.find((it) => it.unit !== undefined && it.name.startsWith(`${name.toLowerCase()}_`));
   if (found) return found;
   throw new MusterError('INVALID_ARGUMENT', `the table has no column '${name}'`, {
     details: `its columns are: ${columns.map((it) => it.name).join(', ')}`,

@@ -75,7 +75,7 @@ const indexesOf = (some: readonly Run[]) => some.map(({ index }) => index);
 test('rows sort by any columns, and empty cells come last', () => {
   for (const [sort, expected] of [
     ['auc', [10, 1, 9, 2]],
-    ['-auc', [9, 1, 10, 2]],
+    ['-AUC', [9, 1, 10, 2]],
     ['lr,-duration', [10, 2, 1, 9]],
     ['-id', [10, 9, 2, 1]],
   ] as const)
