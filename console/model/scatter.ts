@@ -12,7 +12,8 @@ const categoriesMax = 8;
 
 /** An axis with round ticks around the values, of which there is at least one. */
 export function linearAxis(values: readonly number[]): Axis<number> {
-  const [low, high] = [Math.min(...values), Math.max(...values)];
+  const low = Math.min(...values);
+  const high = Math.max(...values);
   // Dividing first keeps the range of the largest numbers finite.
   const roughStep = high / intervalsMax - low / intervalsMax || Math.abs(low) / intervalsMax || 1;
   const magnitude = 10 ** Math.floor(Math.log10(roughStep));

@@ -21,7 +21,8 @@ export function SweepPlot({
   if (x === undefined || y === undefined) return null;
   const taskAt = columns.findIndex(({ name }) => name === 'task_id');
   const points = rows.flatMap((row) => {
-    const [value = null, figure] = [row[x.at], row[y.at]];
+    const value = row[x.at] ?? null;
+    const figure = row[y.at];
     return value === null || typeof figure !== 'number' ? [] : { row, value, figure };
   });
   const choice = (

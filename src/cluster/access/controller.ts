@@ -54,6 +54,7 @@ export class Authoriser {
     const isEnough = (role: ApiRole) =>
       this.may({ principal: { ...principal, role } }, action, ...facts);
     const denied = permissionDenied(principal, apiRoles.find(isEnough) ?? 'admin');
+    // The first fact of a rule is its resource, which may have an owner.
     const [{ owner, ownerId } = {}] = facts as readonly (Partial<Owned> | undefined)[];
     const isForOwner =
       owner !== undefined &&

@@ -19,7 +19,9 @@ const isObject = (value: unknown): value is object =>
 
 function parseObject(line: string): object | undefined {
   try {
-    const value: unknown = JSON.parse(line.replace(stringOrNonNumber, (_, text) => text ?? 'null'));
+    const value: unknown = JSON.parse(
+      line.replace(stringOrNonNumber, (_, text?: string) => text ?? 'null'),
+    );
     return isObject(value) ? value : undefined;
   } catch {
     return undefined;

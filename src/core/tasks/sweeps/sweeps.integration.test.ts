@@ -7,7 +7,8 @@ import { outputTail, TestWorker } from '../../../daemon/testing/worker.ts';
 import type { SweepTableView } from './api.ts';
 
 const { cluster, client } = await startCluster();
-const [key, stranger] = [await cluster.key('submitter'), await cluster.key('submitter')];
+const key = await cluster.key('submitter');
+const colleague = await cluster.key('submitter');
 const worker = new TestWorker(cluster, await cluster.join('nas'));
 after(() => worker.http.close());
 
@@ -46,7 +47,7 @@ async function cells(query: string, ...names: string[]) {
 
 const first = await sweep('v1', { 0.1: 0.7, 0.2: null });
 const second = await sweep('v2', { 0.3: 0.9 });
-await sweep(undefined, { 0.4: 1 }, { key: stranger });
+await sweep(undefined, { 0.4: 1 }, { key: colleague });
 
 test('a name selects the sweeps of its owner, and follows retries and removals', async () => {
   assert.deepEqual(await cells('trees/table?sort=-auc', 'lr', 'auc', 'state'), [
@@ -71,9 +72,9 @@ test('figures are as private as the log, and inputs as the spec', async () => {
   const input = `tasks/${second}.1/inputs/${hash('sha256', 'v2')}`;
   assert.equal((await call('GET', input)).status, 200);
   assert.equal((await call('GET', `tasks/${second}.1/inputs/${hash('sha256', 'v1')}`)).status, 404);
-  const asStranger = { key: stranger };
+  const asColleague = { key: colleague };
   for (const path of [`arrays/${second}/table`, input])
-    assert.equal((await call('GET', path, asStranger)).status, 403);
+    assert.equal((await call('GET', path, asColleague)).status, 403);
   const json = { command: ['cat', 'train.sh'] };
   const admin = await cluster.key('admin');
   assert.equal((await call('POST', `tasks/${second}.1/retry`, { key: admin, json })).status, 403);
