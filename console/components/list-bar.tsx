@@ -130,7 +130,7 @@ function exportCsv<Row>(
   rows: readonly Row[],
 ): void {
   const shown = columns.filter(({ key }) => view.columns.includes(key));
-  const header = shown.map(({ key }) => key);
+  const header = shown.map(({ key, exportedAs }) => exportedAs ?? key);
   const cells = rows.map((row) => shown.map((column) => column.value(row)));
   download(`muster-${name}.csv`, 'text/csv', toCsv(header, cells));
 }

@@ -6,22 +6,22 @@ export const pageSize = 50;
 /** The highest page number that the API accepts. */
 const pageNumberMax = 1_000_000;
 
-export function currentPage(): number {
-  return Math.min(pageNumberMax, Math.max(1, Math.trunc(Number(query.value.get('page'))) || 1));
-}
-
-function goToPage(page: number): void {
-  setQuery({ page: page === 1 ? null : String(page) });
+/** @param name The parameter of the URL, for a list beside another. */
+export function currentPage(name = 'page'): number {
+  return Math.min(pageNumberMax, Math.max(1, Math.trunc(Number(query.value.get(name))) || 1));
 }
 
 /** Renders nothing if the list has only one page. */
 export function Pages({
   total,
+  name = 'page',
 }: {
   /** The number of items on all pages. */
   readonly total: number;
+  readonly name?: string;
 }) {
-  const page = currentPage();
+  const page = currentPage(name);
+  const goToPage = (next: number): void => setQuery({ [name]: next === 1 ? null : String(next) });
   const last = Math.max(1, Math.ceil(total / pageSize));
   useEffect(() => {
     // The page may no longer exist if items were deleted or the URL is an old bookmark. A change

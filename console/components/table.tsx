@@ -319,6 +319,8 @@ function useVisibleRange(container: RefObject<HTMLElement | null>): {
 
 /** One column of a table. */
 export interface Column<Row> {
+  /** The heading in a CSV file, if the key lacks the unit. */
+  readonly exportedAs?: string;
   /** Identifies the column in filters, in the URL and in the CSV header. */
   readonly key: string;
   /** Header text, including the unit. */

@@ -124,7 +124,7 @@ async function captureForTutorial(): Promise<void> {
       await node.muster('map', ...flags, command, ':::', ...rates, ':::', '0', '0.9');
     await capture(
       await node.signinLink(),
-      '/arrays/g2?sort=loss',
+      '/arrays/g2?order=loss',
       'tutorials/parameter-sweep.png',
       ['8 items of 2 job arrays'],
       1000,

@@ -12,6 +12,7 @@ from ._packages import spec_of
 from ._tasks import ENDED, Task
 
 JobArrayState = Literal["queued", "running", "completed", "failed", "cancelled"]
+Rows = list[dict[str, Any]]
 
 
 class JobArray:
@@ -101,6 +102,21 @@ class JobArrays:
     def get(self, id: str) -> JobArray:
         """Finds a job array by its id, such as ``g12``."""
         return JobArray(self._api, self._api.json("GET", "/arrays/" + segment(id)))
+
+    def table(self, name: str, *, sort: Optional[str] = None, filter: Optional[str] = None) -> Rows:
+        """Returns a row for each item of a job array, or of all of yours with this name, for ``pandas.DataFrame``.
+
+        A row has the item's values, its usage, and the numbers in the last line of its stdout that is a JSON object.
+        ``sort`` and ``filter`` are those of ``muster show``, such as ``"-auc"`` and ``"auc>0.8,state=completed"``.
+        """
+        rows: Rows = []
+        while True:
+            query = {"sort": sort or "", "filter": filter or "", "offset": len(rows)}
+            table = self._api.json("GET", f"/arrays/{segment(name)}/table", query=query)
+            names = [column["name"] for column in table["columns"]]
+            rows.extend(dict(zip(names, row)) for row in table["rows"])
+            if len(rows) >= table["total"]:
+                return rows
 
     def list(self) -> Iterator[JobArray]:
         """Yields all job arrays, newest first."""

@@ -52,6 +52,17 @@ interface ArrayProps {
 export function ArrayPage({ id }: { readonly id: string }) {
   const { data, error, refresh } = useEndpoint('GET /arrays/:id', { id });
   const array = data.value;
+  const batch = array?.batch;
+  useEffect(() => {
+    if (batch === undefined) return undefined;
+    // The batch's task can have left the history before its items.
+    const left = new AbortController();
+    request('GET /tasks/:id', { id: batch }, { signal: left.signal }).then(
+      () => navigate(`/tasks/${batch}`, { replace: true }),
+      () => {},
+    );
+    return () => left.abort();
+  }, [batch]);
   return (
     <main class="stacked detail-page">
       <div class="title">
@@ -61,9 +72,9 @@ export function ArrayPage({ id }: { readonly id: string }) {
         {array && <State state={array.state} />}
         {array && <Actions array={array} onChanged={refresh} />}
       </div>
-      {array === null ? <LoadingOrError error={error.value} /> : <Progress array={array} />}
+      {array === null ? <LoadingOrError error={error.value} /> : <ArrayProgress array={array} />}
       {array?.is_summary && <p class="muted">Only its owner and admins can see the details.</p>}
-      {array && !array.is_summary && <Details array={array} onChanged={refresh} />}
+      {array && !array.is_summary && <ArrayItems array={array} onChanged={refresh} />}
     </main>
   );
 }
@@ -80,7 +91,7 @@ function Actions({ array, onChanged }: ArrayProps & { readonly onChanged: () => 
       {mayManage(array) && endedAt !== null && state !== 'completed' && array.failed === 0 && (
         <RetryButton array={array} onChanged={onChanged} />
       )}
-      {mayManage(array) && (
+      {mayManage(array) && array.batch === undefined && (
         <a class="button" href={editHref(id)}>
           Edit and run…
         </a>
@@ -146,7 +157,7 @@ function RetryButton({ array, onChanged }: ArrayProps & { readonly onChanged: ()
   );
 }
 
-function Progress({ array }: ArrayProps) {
+export function ArrayProgress({ array }: ArrayProps) {
   const { done, failed, cancelled, running, ended_at: endedAt, remaining_ms: remainingMs } = array;
   const notStarted = array.count - done - failed - cancelled - running;
   const parts = [
@@ -233,11 +244,13 @@ function NodeBreakdown({ array: { nodes = [], done: total } }: ArrayProps) {
   );
 }
 
-function Details({ array, onChanged }: ArrayProps & { readonly onChanged: () => void }) {
+export function ArrayItems({ array, onChanged }: ArrayProps & { readonly onChanged: () => void }) {
   const { id, ended_at: endedAt } = array;
   const pollMs = endedAt === null ? runningPollMs : endedPollMs;
   const activity = useEndpoint('GET /arrays/:id/activity', { id }, pollMs);
-  const page = { id, page: currentPage(), page_size: pageSize };
+  // The items of a batch are beside the list of tasks, which has its own pages.
+  const pageName = array.batch === undefined ? 'page' : 'items';
+  const page = { id, page: currentPage(pageName), page_size: pageSize };
   const elements = useEndpoint('GET /arrays/:id/elements', page, pollMs);
   // A short retry can begin and end between two polls of the array.
   useEffect(() => {
@@ -264,7 +277,7 @@ function Details({ array, onChanged }: ArrayProps & { readonly onChanged: () => 
           columns={columnsOf(array, elements.data.value.items)}
         />
       )}
-      <Pages total={array.count} />
+      <Pages total={array.count} name={pageName} />
     </>
   );
 }
@@ -282,7 +295,9 @@ function Failures({
     <section class="card danger-edge failures" aria-label="Failures">
       <div class="line-of">
         <h2>Failures</h2>
-        {mayManage(array) && <RetryButton array={array} onChanged={onChanged} />}
+        {mayManage(array) && array.batch === undefined && (
+          <RetryButton array={array} onChanged={onChanged} />
+        )}
       </div>
       <ul class="plain">
         {groups.map(

@@ -126,10 +126,15 @@ function SubmitForm({ draft, original }: DraftProps & { readonly original: Origi
   };
   return (
     <Form action="Submit" cancel="Close" onCancel={closePanel} onSubmit={submit}>
+      {original?.item !== undefined && (
+        <p class="notice">
+          This submits separate work. Item #{original.item} of {original.id} keeps its state.
+        </p>
+      )}
       {original?.isWaiting && (
         <div class="notice">
           <Checkbox
-            label="Replace the original, which is still waiting. It is cancelled, with the tasks that need it."
+            label="Replace the original, which is still waiting. Unless it has started by then, it is cancelled, with the tasks that need it."
             isOn={form.cancelsOriginal}
             onChange={(cancelsOriginal) => set({ cancelsOriginal })}
           />

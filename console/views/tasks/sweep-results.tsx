@@ -35,12 +35,12 @@ interface Props {
 }
 
 export function SweepResults({ id, pollMs }: Props): JSX.Element | null {
-  const filter = query.value.get('filter') ?? '';
+  const filter = query.value.get('where') ?? '';
   const selection = {
     id,
     same_name: true,
     filter: filter.trim(),
-    sort: query.value.get('sort') ?? '',
+    sort: query.value.get('order') ?? '',
   };
   const { data, error } = useLive(
     JSON.stringify([selection, pollMs]),
@@ -76,7 +76,7 @@ export function SweepResults({ id, pollMs }: Props): JSX.Element | null {
           text={filter}
           example={`${sanitise(figure?.name ?? 'auc')}>0.8`}
           problem={error.value?.message ?? null}
-          onInput={(text) => setQuery({ filter: text })}
+          onInput={(text) => setQuery({ where: text })}
         />
         <button
           type="button"
@@ -121,7 +121,7 @@ function Rows({
                   <th key={name} scope="col" class={classOf(column)} aria-sort={order}>
                     <button
                       type="button"
-                      onClick={() => setQuery({ sort: isDescending ? `-${name}` : name })}
+                      onClick={() => setQuery({ order: isDescending ? `-${name}` : name })}
                     >
                       {sanitise(titleOf(column))}
                       {order === 'ascending' && <ArrowUp aria-hidden="true" />}

@@ -87,6 +87,7 @@ const definitions: readonly ServerColumn<LiveJobView, typeof values>[] = [
   },
   {
     key: 'took',
+    exportedAs: 'took_ms',
     title: 'Duration',
     tooltip: 'Run time of the latest attempt, or the time left for a running job array.',
     isNumber: true,
@@ -102,9 +103,13 @@ const definitions: readonly ServerColumn<LiveJobView, typeof values>[] = [
   { key: 'id', title: 'ID', tooltip: 'Task ID.', isHiddenByDefault: true },
 ];
 
+/** Tells the items of a job array apart in an export. */
+const titleWithIndex = (job: LiveJobView): string =>
+  job.index === null ? values.task(job) : `${values.task(job)} #${job.index}`;
+
 export const taskColumns: readonly Column<LiveJobView>[] = definitions.map((column) => ({
   ...column,
-  value: values[column.key],
+  value: column.key === 'task' ? titleWithIndex : values[column.key],
 }));
 
 /** The progress of a job array or a program as a bar, and that of any other job as text. */

@@ -8,6 +8,7 @@ import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { resultsMax } from '../../core/tasks/arrays/limits.ts';
 import { describeNodeTotals } from '../../core/tasks/arrays/model/node-totals.ts';
+import { figuresOf } from '../../domain/tasks/figures.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -15,6 +16,7 @@ import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { type Progress, showProgress } from '../progress.ts';
+import { tableHint } from '../sweeps/table-hint.ts';
 import { type FailureHints, failureHints, inclusionHint } from '../tasks/failure-hints.ts';
 import type { Call } from '../tasks/hints/corrected-command.ts';
 import {
@@ -64,7 +66,7 @@ export interface FollowArrayOptions {
   /** Read only the results that exist now, without waiting. */
   readonly isOnce?: boolean;
   /** Called for each task that has ended. */
-  readonly onResult?: (task: TaskView) => void;
+  readonly onResult?: (task: TaskView, stdout: JobArrayResultView['stdout']) => void;
 }
 
 /**
@@ -192,7 +194,7 @@ function resultReceiver(
       else if (!isSilent)
         incomplete.push(`${array.id}.${task.index} on ${task.node ?? 'a removed node'}`);
       await files?.add(result, array, signal);
-      onResult?.(task);
+      onResult?.(task, result.stdout);
       if (namesFailure(task, array, isRepeated) && noticesLeft-- > 0)
         await cli.note(failureNotice(result));
     },
@@ -305,7 +307,9 @@ export async function followArray(
   let lastResult: TaskView | undefined;
   const advice = new RetryAdvice();
   const idleGpus = new IdleGpus();
-  const onResult = (task: TaskView) => {
+  let figure: string | undefined;
+  const onResult: FollowArrayOptions['onResult'] = (task, stdout) => {
+    figure ??= figuresOf(stdout)?.keys().next().value;
     advice.add(task);
     idleGpus.add(task);
     lastResult = task;
@@ -352,6 +356,8 @@ export async function followArray(
     else if (isIncomplete) await cli.note(`muster: ${await files.summary(array, advice)}`);
     else await printSummary(cli, array, mayRetry ? advice : undefined);
     for (const hint of hints?.lines ?? []) await cli.note(hint);
+    if (figure !== undefined && array.count > 1 && !isMultiNode)
+      await cli.note(tableHint(array, figure));
     if (departure.cancelledBy) return signalExitCode(departure.cancelledBy);
     if (culprit) return taskExitCode(culprit);
     return array.state === 'completed' && !isIncomplete ? 0 : 1;

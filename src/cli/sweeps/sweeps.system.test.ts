@@ -27,12 +27,12 @@ const map = (values: string) => muster(`map --name trees ./train.sh --depth {} :
 before(async () => {
   await mkdir(join(cwd, 'lib'), { recursive: true });
   const script =
-    '#!/bin/sh\n. lib/features\necho "{\\"auc\\": $(($2 + bonus)), \\"=1+1\\": -1}" | tee model-$2\n[ $2 != 8 ] || seq 9\n';
+    '#!/bin/sh\n. lib/features\necho "{\\"auc\\": $(($2 + bonus)), \\"=1+1\\": -1}" | tee model-$2\n[ $2 != 8 ] || seq 9000\n';
   await writeFile(join(cwd, 'train.sh'), script, { mode: 0o755 });
   await writeFile(join(cwd, 'lib/größe 1'), 'bonus=70\n');
   await symlink('größe 1', join(cwd, 'lib/features'));
   await succeed(`system up --detach --bind ${bind}`);
-  await map('4 8');
+  assert.match((await map('4 8')).stderr, /muster show trees --sort -auc/);
   await writeFile(join(cwd, 'lib/größe 1'), 'bonus=0\n');
   assert.equal((await map('6')).code, 0);
 });

@@ -8,6 +8,7 @@ import { taskInputsHook } from '../../core/tasks/pipelines/attempt-hook.ts';
 import { receiptHook } from '../../core/tasks/receipts/attempt-hook.ts';
 import type { FrozenAttempts } from '../../core/worker/model/frozen-attempts.ts';
 import type { AttemptHook } from '../../core/worker/node/attempt-hook.ts';
+import { figuresHook } from '../../core/worker/node/hooks/figures.ts';
 import { type GpuHookDeps, gpusHook } from '../../core/worker/node/hooks/gpus.ts';
 import { healthHook } from '../../core/worker/node/hooks/health.ts';
 import { hiddenEnvironmentHook } from '../../core/worker/node/hooks/hidden-environment.ts';
@@ -85,6 +86,7 @@ export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
     // Before the shortages of the machine, which would misread its kills.
     gpusHook(deps),
     shortageHook(deps),
+    figuresHook(deps),
     stdoutHook(deps),
     hiddenEnvironmentHook(deps),
     outputsHook(deps),

@@ -9,6 +9,8 @@ export const figureLimits = {
   depthMax: 3,
   /** Bounds the work for output in which many lines only look like objects. */
   candidatesMax: 100,
+  /** The end of stdout that a node searches. */
+  searchedBytesMax: 1 << 20,
 } as const;
 
 /** Python's `json.dumps` writes these words for a run that has diverged. */

@@ -4,6 +4,7 @@
 
 import { pick } from '../../lib/pick.ts';
 import { type Static, Type } from '../../lib/schema.ts';
+import { figureLimits } from './figures.ts';
 import { TreeMetadata } from './file-tree.ts';
 import { lastErrorOf } from './last-error.ts';
 import { taskLimits } from './limits.ts';
@@ -43,6 +44,16 @@ export const OutputTail = Type.Object({
   sha256: Type.Optional(Sha256),
   /** Set if the tail is a whole stdout that is a result, and not the log of a service. */
   is_result: Type.Optional(Type.Boolean()),
+  /** The figures of a stdout, if they precede its tail. See figures.ts. */
+  figures: Type.Optional(
+    Type.Array(
+      Type.Object({
+        name: Type.String({ maxLength: figureLimits.nameLengthMax }),
+        value: Type.Number(),
+      }),
+      { maxItems: figureLimits.countMax },
+    ),
+  ),
   /** See log-times.ts. Absent if all output was written just before the end. */
   times_base64: Type.Optional(Type.String({ maxLength: 2 * resultMarksMax * markBytes })),
 });

@@ -175,6 +175,8 @@ class Tasks(unittest.TestCase):
         self.assertEqual([task.exit_code for task in tasks], [0, 1, 2])
         self.assertEqual([path.name for path in tasks[0].download("array")], ["0.txt"])
         self.assertEqual(cluster.arrays.get(array.id).wait(), "failed")
+        rows = cluster.arrays.table(array.id, sort="-value", filter="state=failed")
+        self.assertEqual([(row["id"], row["value"]) for row in rows], [(f"{array.id}.3", 2), (f"{array.id}.2", 1)])
 
     def test_a_failed_update_raises(self):
         deploy = cluster.services.deploy

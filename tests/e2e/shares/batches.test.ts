@@ -6,6 +6,7 @@ import { hash, randomBytes } from 'node:crypto';
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, test } from 'node:test';
+import { emptyForm, specOf } from '../../../console/model/task-form.ts';
 import type { TaskView } from '../../../src/core/tasks/api/tasks.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from '../support/muster-node.ts';
@@ -224,6 +225,25 @@ describe('batches in a share', () => {
       'f.small.txt',
     ]);
     assert.deepEqual(treeOf(pathOf('archive')), before);
+  });
+
+  test('the form of the console submits a batch, whose job array leads to it', async () => {
+    const form = {
+      command: 'cp {} {.}.form',
+      isShell: true,
+      directory: 'archive/old',
+      pattern: '*.txt',
+      resultDirectory: 'results/form',
+    };
+    const parsed = specOf({ ...emptyForm, ...form });
+    assert.ok(parsed.ok);
+    const client = await controller.client();
+    const { id } = await client.submitTask(parsed.spec);
+    assert.deepEqual(countsOf(await untilEnded(id)), [0, 2, 0]);
+    assert.deepEqual(Object.keys(treeOf(pathOf('results/form'))).sort(), ['e.form', 'f.form']);
+    assert.partialDeepStrictEqual(await client.all('GET /arrays', { batch: id }), [
+      { batch: id, done: 2 },
+    ]);
   });
 
   test('a batch runs where another user has run one', async () => {

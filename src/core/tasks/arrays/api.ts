@@ -1,7 +1,7 @@
 /** API schemas and endpoints for job arrays. */
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { shortages } from '../../../domain/tasks/outcome.ts';
+import { OutputTail, shortages } from '../../../domain/tasks/outcome.ts';
 import { InputDirectory, TreeEntry } from '../../../domain/tasks/spec.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../../lib/schema.ts';
 import {
@@ -71,6 +71,11 @@ export const JobArray = namedObject('JobArray', {
         'in a multi-node job, the nodes whose preparation the other ranks are waiting for',
     }),
   ),
+  batch: Type.Optional(
+    Type.String({
+      description: 'for a batch in a share: its task, which alone can run the items again',
+    }),
+  ),
   is_multi_node: Type.Boolean({
     description: 'whether the items are the ranks of a multi-node job, with indexes from 0',
   }),
@@ -123,6 +128,10 @@ export type JobArrayView = Wire<typeof JobArray>;
 const Output = Type.Object({
   size_bytes: Count,
   tail_base64: Type.String({ description: 'end of the output; the task log has all of it' }),
+  figures: Type.Optional({
+    ...OutputTail.properties.figures,
+    description: 'the figures of a stdout, if they precede its end',
+  }),
 });
 
 /** The result of one element of a job array. */
@@ -237,6 +246,9 @@ export const arrays = defineEndpoints('tasks', {
     route: 'GET /arrays',
     summary: 'List job arrays, newest first',
     role: 'viewer',
+    input: {
+      batch: Type.Optional({ ...Id, description: 'list only those of this batch in a share' }),
+    },
     output: refTo(JobArray),
   }),
   show: endpoint({

@@ -155,8 +155,12 @@ export class ArrayOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
-    list: (page, { caller }) => {
-      const all = this.#deps.arrays.all.filter((it) => this.#deps.access.isInScope(caller, it));
+    list: ({ batch, ...page }, { caller }) => {
+      const all = this.#deps.arrays.all.filter(
+        (it) =>
+          (batch === undefined || it.coordinator === batch) &&
+          this.#deps.access.isInScope(caller, it),
+      );
       const { items, total } = pageOf(all.toReversed(), page);
       return { items: items.map((array) => this.viewFor(caller, array)), total };
     },
@@ -440,7 +444,7 @@ export class ArrayOperations {
     if ([array, items, isEach || undefined].filter((one) => one !== undefined).length !== 1) {
       throw invalid(
         'specify exactly one of array, items, each_node and spec.nodes',
-        'each of these fields defines the elements of the job array',
+        'each of these fields defines the items of the job array',
       );
     }
     if (array !== undefined) return { ...indexesOf([array].flat()), items: null };
@@ -619,6 +623,7 @@ export class ArrayOperations {
         reason: `the inputs, image or setup command are not ready on ${awaited.join(', ')}`,
         preparing_nodes: [...awaited],
       }),
+      ...(array.coordinator !== undefined && { batch: array.coordinator }),
       owner: array.owner,
       command: submittedCommand(array.spec),
       count: array.count,
