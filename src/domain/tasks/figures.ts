@@ -9,6 +9,8 @@ export const figureLimits = {
   depthMax: 3,
   /** Bounds the work for output in which many lines only look like objects. */
   candidatesMax: 100,
+  /** Holds the longest names, even if each character is escaped. */
+  jsonLengthMax: 32 << 10,
   /** The end of stdout that a node searches. */
   searchedBytesMax: 1 << 20,
 } as const;
@@ -59,16 +61,16 @@ export function figuresIn(text: string, isWhole: boolean): Figures | undefined {
 interface Stdout {
   readonly size_bytes: number;
   readonly tail_base64: string;
-  readonly figures?: readonly { readonly name: string; readonly value: number }[];
+  readonly figures_json?: string;
 }
 
 /** The figures of an ended attempt. Its node reports those that precede the tail. */
 export function figuresOf({
   size_bytes: sizeBytes,
   tail_base64: tail,
-  figures,
+  figures_json: json,
 }: Stdout): Figures | undefined {
-  if (figures) return new Map(figures.map(({ name, value }) => [name, value]));
+  if (json !== undefined) return figuresIn(json, true);
   const bytes = Buffer.from(tail, 'base64');
   return figuresIn(bytes.toString(), bytes.length >= sizeBytes);
 }

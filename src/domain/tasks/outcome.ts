@@ -44,16 +44,8 @@ export const OutputTail = Type.Object({
   sha256: Type.Optional(Sha256),
   /** Set if the tail is a whole stdout that is a result, and not the log of a service. */
   is_result: Type.Optional(Type.Boolean()),
-  /** The figures of a stdout, if they precede its tail. See figures.ts. */
-  figures: Type.Optional(
-    Type.Array(
-      Type.Object({
-        name: Type.String({ maxLength: figureLimits.nameLengthMax }),
-        value: Type.Number(),
-      }),
-      { maxItems: figureLimits.countMax },
-    ),
-  ),
+  /** The figures of a stdout as a JSON object, if they precede its tail. See figures.ts. */
+  figures_json: Type.Optional(Type.String({ maxLength: figureLimits.jsonLengthMax })),
   /** See log-times.ts. Absent if all output was written just before the end. */
   times_base64: Type.Optional(Type.String({ maxLength: 2 * resultMarksMax * markBytes })),
 });

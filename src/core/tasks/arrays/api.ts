@@ -1,7 +1,7 @@
 /** API schemas and endpoints for job arrays. */
 
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import { OutputTail, shortages } from '../../../domain/tasks/outcome.ts';
+import { shortages } from '../../../domain/tasks/outcome.ts';
 import { InputDirectory, TreeEntry } from '../../../domain/tasks/spec.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../../lib/schema.ts';
 import {
@@ -128,10 +128,9 @@ export type JobArrayView = Wire<typeof JobArray>;
 const Output = Type.Object({
   size_bytes: Count,
   tail_base64: Type.String({ description: 'end of the output; the task log has all of it' }),
-  figures: Type.Optional({
-    ...OutputTail.properties.figures,
-    description: 'the figures of a stdout, if they precede its end',
-  }),
+  figures_json: Type.Optional(
+    Type.String({ description: 'the figures of a stdout, if they precede its end' }),
+  ),
 });
 
 /** The result of one element of a job array. */

@@ -24,8 +24,8 @@ export function figuresHook({ readLog }: { readonly readLog: ReadLog }): Attempt
         .catch(() => '');
       const found = figuresIn(end, offsetBytes === 0);
       if (found === undefined) return report;
-      const figures = Array.from(found, ([name, value]) => ({ name, value }));
-      return { ...report, outcome: { ...report.outcome, stdout: { ...stdout, figures } } };
+      const figures_json = JSON.stringify(Object.fromEntries(found));
+      return { ...report, outcome: { ...report.outcome, stdout: { ...stdout, figures_json } } };
     },
   };
 }
