@@ -77,8 +77,13 @@ export class MachineLoopback implements Loopback {
  * The first IPv4 address outside loopback. Without root, a socket can use only the machine's own addresses.
  */
 function machineAddress(): string | undefined {
-  const all = Object.values(networkInterfaces()).flatMap((found = []) => found);
-  return all.find(({ family, internal }) => family === 'IPv4' && !internal)?.address;
+  try {
+    const all = Object.values(networkInterfaces()).flatMap((found = []) => found);
+    return all.find(({ family, internal }) => family === 'IPv4' && !internal)?.address;
+  } catch {
+    // Android can deny the list of interfaces.
+    return undefined;
+  }
 }
 
 /** Handlers shared by all connections. `socket.data` identifies the stream. */

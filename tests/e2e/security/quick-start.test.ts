@@ -29,6 +29,14 @@ if __name__ == '__main__':
     socket.socket(socket.AF_UNIX).bind(f'{os.environ["TMPDIR"]}/{uuid.uuid4()}')
     with mp.get_context('forkserver').Pool(2) as pool: print(pool.map(abs, [-1, -2]), os.environ['TMPDIR'])`;
 
+const saver = `
+import signal, socket
+def save(*_):
+    server = socket.create_server(('127.0.0.1', 0))
+    socket.create_connection(server.getsockname())
+    print('saved'); raise SystemExit
+signal.signal(signal.SIGTERM, save); print('ready'); signal.pause()`;
+
 /** Responds with the client's address. */
 const peerServer = `
 import http.server, os
@@ -91,6 +99,7 @@ describe('the quick start without root and without bubblewrap', { skip }, () => 
       'muster/muster.toml': `worker.micromamba_mirror = "${url}/releases"`,
       'page.png': '',
       'pool.py': pool,
+      'saver.py': saver,
       'peer.py': peerServer,
     });
     laptop = await bed.machine('laptop');
@@ -182,6 +191,15 @@ describe('the quick start without root and without bubblewrap', { skip }, () => 
     assert.equal(await expect('muster exec web -- ls'), 'server.py');
     await failureOf(`muster exec web -- cat ${home}/.ssh/id_ed25519`);
     await expect('muster rm web --yes');
+  });
+
+  test('a cancelled task can still connect to its processes while it saves its work', async () => {
+    const id = await expect(
+      'muster run --detach --quiet --no-sync --input saver.py -- python3 saver.py',
+    );
+    await until('the task is ready', async () => (await expect(`muster logs ${id}`)) === 'ready');
+    await expect(`muster tasks cancel ${id}`);
+    await until('the task has saved', async () => /saved/.test(await expect(`muster logs ${id}`)));
   });
 
   test('a Python function runs', async () => {

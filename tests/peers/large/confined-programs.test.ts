@@ -88,7 +88,11 @@ for (const [distribution, version] of [
         emulator,
       ];
       await node.machine.expect('sh', '-ec', prepare, 'sh', ...paths);
-      await node.up({ uid: 65_534, wrapper: ['/opt/landlock-version', String(version)] });
+      await node.up({
+        uid: 65_534,
+        env: { MUSTER_WORKER_OPT_DIRECTORIES: 'node' },
+        wrapper: ['/opt/landlock-version', String(version)],
+      });
     });
 
     for (const [file, [program]] of Object.entries(programs))

@@ -3,7 +3,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { packagesProblem, parsePackageList } from '../../../domain/tasks/packages.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { cudaVersionOf, exportAdvice, installationOf, planInstallation } from './installation.ts';
+import {
+  channelAdvice,
+  cudaVersionOf,
+  exportAdvice,
+  installationOf,
+  planInstallation,
+} from './installation.ts';
 
 const file = (path: string) => ({ path, sha256: 'a'.repeat(64), size_bytes: 1 });
 
@@ -84,6 +90,13 @@ test('only a file with build strings gets the advice for exported files', () => 
     exportAdvice(planInstallation({}, `dependencies: ["${spec}"]`));
   assert.match(adviceFor('numpy=1.26.4=py311h7125741_0'), /--from-history/);
   assert.equal(adviceFor('numpy>=1.26,<=2'), '');
+});
+
+test('only a package that no channel has gets the advice for other channels', () => {
+  // From micromamba 2.9.
+  const absent = '└─ samtools =* * does not exist (perhaps a typo or a missing channel).';
+  assert.match(channelAdvice(absent), /Bioconda.*environment\.yml/);
+  assert.equal(channelAdvice('└─ python =3.9 * is not installable because it conflicts'), '');
 });
 
 test('a package list can name a later CUDA than the default', () => {

@@ -4,19 +4,19 @@ import { networkHint, offlineHint } from './network-hint.ts';
 
 const deniedMessage = /permission denied|\bEACCES\b/i;
 const socketMessage = /\bsocket|\bconnect|\blisten|\bbind\b/i;
-/** The exit status and the messages of a process that SIGSYS has killed. */
-const killed = { status: 128 + 31, message: /bad system call|\bSIGSYS\b/i };
+/** How shells and Python report a child that SIGSYS has killed. */
+const killedMessage = /bad system call|\bSIGSYS\b/i;
 
 const setup = 'running on the node: sudo muster setup';
 
 /** Returns a hint for a task that Landlock confined, or undefined if its errors are unrelated. */
 export function confinementHint(
   errors: string,
-  exitCode: number | null,
+  signal: string | null,
   isOffline: boolean,
 ): string | undefined {
   const sockets = `this node has no sandbox, which restricts a task’s sockets; get one by ${setup}`;
-  if (exitCode === killed.status || killed.message.test(errors)) return `hint: ${sockets}`;
+  if (signal === 'SIGSYS' || killedMessage.test(errors)) return `hint: ${sockets}`;
   const offline = isOffline ? networkHint(errors) : undefined;
   if (offline !== undefined || !deniedMessage.test(errors)) return offline;
   if (socketMessage.test(errors))

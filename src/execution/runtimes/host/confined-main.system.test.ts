@@ -70,7 +70,7 @@ function run(command: readonly string[], { isUnsupervised, ...changes }: Changes
     env,
     encoding: 'utf8',
   });
-  return { output: (stdout + stderr).trim(), status: signal === 'SIGSYS' ? 159 : status };
+  return { output: (stdout + stderr).trim(), status, signal };
 }
 
 /** Returns the name of the error that each Python statement raises, or `ok`. */
@@ -216,9 +216,9 @@ describe('on a machine that permits no supervisor', () => {
 
   test('multiprocessing fails at once, and the hint names the remedy', () => {
     for (const isOffline of [true, false]) {
-      const { output, status } = run(pool('forkserver'), { ...changes, isOffline });
+      const { output, signal } = run(pool('forkserver'), { ...changes, isOffline });
       assert.match(
-        confinementHint(output, status, isOffline) ?? output,
+        confinementHint(output, signal, isOffline) ?? output,
         /sockets.*sudo muster setup/,
       );
     }
