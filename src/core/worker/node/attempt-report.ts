@@ -185,7 +185,9 @@ async function diagnoseFailure(
   const { exitCode, reason, isolationLevel } = exit;
   if (exitCode === 0) return undefined;
   const isOffline = !usesNetwork(spec);
-  const denial = exit.isConfined ? confinementHint(errorText, exit.signal, isOffline) : undefined;
+  const denial = exit.isConfined
+    ? confinementHint(errorText, exit.signal ?? null, isOffline)
+    : undefined;
   const { inputs = [], image, ports } = spec;
   const program = missing ?? foreign;
   const command = program === undefined ? spec.command : [program];

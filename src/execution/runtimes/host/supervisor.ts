@@ -13,6 +13,7 @@ import { ptr } from 'bun:ffi';
 import * as fs from 'node:fs';
 import { constants } from 'node:os';
 import { subprocessArguments } from '../../../lib/subprocess.ts';
+import { createSystemClock } from '../../../lib/system/clock.ts';
 import { type OwnSockets, optionOf, socketOptions } from './confined-sockets.ts';
 import { call, libc, mustCall, numberOf, ownEnvironment, wordArray } from './system-calls.ts';
 
@@ -51,6 +52,8 @@ const ignoredSignals = (
 
 /** How often a waiting `connect` is checked, and how often orphans are reaped otherwise. */
 const pollMs = { waiting: 10, idle: 1000 };
+
+const clock = createSystemClock();
 
 /** A suspended system call. */
 interface Request {
@@ -182,7 +185,7 @@ function connecting(socket: number, address: Buffer, connect: () => number): Out
   };
   if (flags & fs.constants.O_NONBLOCK) return () => withoutBlocking(connect);
   const [seconds = 0, , microseconds = 0] = optionOf(socket, socketOptions.sendTimeout);
-  const deadline = performance.now() + (seconds * 1000 + microseconds / 1000 || Infinity);
+  const deadline = clock.now() + (seconds * 1000 + microseconds / 1000 || Infinity);
   // EAGAIN stands for the full backlog of a Unix socket, which needs another attempt.
   let result = -EAGAIN;
   return () => {
@@ -193,7 +196,7 @@ function connecting(socket: number, address: Buffer, connect: () => number): Out
     if (isConnecting && poll([[socket, POLLOUT]], 0)[0] !== 0)
       return withoutBlocking(() => call('connect', socket, address, address.length));
     const isPending = isConnecting || result === -EAGAIN;
-    return isPending && performance.now() < deadline ? undefined : result;
+    return isPending && clock.now() < deadline ? undefined : result;
   };
 }
 

@@ -48,14 +48,15 @@ const lastArguments: unknown[] = [];
 
 /** Returns the result, or the negated error number. An array is passed by its address. */
 export function call(name: SystemCall, ...args: readonly (number | NodeJS.TypedArray)[]): number {
-  const errno = libc().__errno_location();
+  const { __errno_location: errnoLocation, syscall } = libc();
+  const errno = errnoLocation();
   // This reference keeps the garbage collector from freeing an array whose address has been taken.
   lastArguments[0] = args;
   // A negative argument is an `int`, of which the kernel reads only the lower half.
   const [a = 0, b = 0, c = 0, d = 0, e = 0, f = 0] = args.map((it) =>
     typeof it !== 'number' ? ptr(it) : it < 0 ? it >>> 0 : it,
   );
-  const result = libc().syscall(numberOf(name), a, b, c, d, e, f);
+  const result = syscall(numberOf(name), a, b, c, d, e, f);
   return result < 0 && errno !== null ? -read.i32(errno, 0) : result;
 }
 
@@ -80,4 +81,5 @@ export function wordArray(words: readonly string[]): Buffer {
 
 /** This process's environment as `envp`. */
 export const ownEnvironment = (): Buffer =>
+  // oxlint-disable-next-line no-restricted-properties -- passed on unchanged, as execv(3) would
   wordArray(Object.entries(process.env).map((entry) => entry.join('=')));

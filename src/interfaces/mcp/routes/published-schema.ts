@@ -37,7 +37,9 @@ export function publishedSchema(schema: Schema): Schema {
   const bounds = Object.entries({ minimum, maximum }).filter(
     ([, bound]) => bound !== undefined && Math.abs(bound) <= boundMax,
   );
-  const fields = Object.entries(properties ?? {}).map(([name, it]) => [name, publishedSchema(it)]);
+  const fields = Object.entries(properties ?? {}).map(
+    ([name, it]) => [name, publishedSchema(it)] as const,
+  );
   return {
     ...(type && { type }),
     ...(description && { description }),
