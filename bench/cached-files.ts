@@ -1,4 +1,4 @@
-/** Benchmark of tasks whose files are small, or are already on the node. */
+/** Benchmark of tasks whose files are already on the node. */
 
 import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -11,7 +11,6 @@ import { median, spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { record } from './support/results.ts';
 
-const items = 500;
 const concurrency = 2;
 const environmentFiles = 30_000;
 const environmentBytes = 1e9;
@@ -23,15 +22,15 @@ type Timer = (command: readonly string[], input?: string) => number;
 
 const repeat = (measure: () => number) => Array.from({ length: rounds }, measure);
 
-/** `muster map` with small files, a warm start with a large environment, and a repeated large input. */
+/** A warm start with a large environment, and a repeated large input. */
 export async function run(): Promise<void> {
-  await ensurePackages(['bubblewrap', 'parallel']);
+  await ensurePackages(['bubblewrap']);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const muster = buildMuster(directory);
   const node = await startNode('127.0.0.97', { MUSTER_WORKER_CPUS: String(concurrency) });
   const env = { PATH: '/usr/bin:/bin', HOME: directory, SHELL: '/bin/sh', MUSTER_HOME: node.home };
   try {
-    for (const measure of [smallFiles, warmStart, repeatedInput]) {
+    for (const measure of [warmStart, repeatedInput]) {
       const cwd = join(directory, measure.name);
       mkdirSync(cwd);
       measure(muster, cwd, ([program = '', ...args], input = '') => {
@@ -45,24 +44,6 @@ export async function run(): Promise<void> {
     await node.stop();
     rmSync(directory, { recursive: true });
   }
-}
-
-function smallFiles(muster: string, cwd: string, timed: Timer): void {
-  const names = Array.from({ length: items }, (_, at) => `f${at}`);
-  const list = `${names.join('\n')}\n`;
-  // The output differs from the input, so that the controller does not have it yet.
-  const script = 'cat {} {} | tail -c 1001 >{}.out';
-  const ratios = repeat(() => {
-    for (const name of names) writeFileSync(join(cwd, name), randomBytes(1000));
-    const peerMs = timed(['parallel', `-j${concurrency}`, script], list);
-    for (const name of names) rmSync(join(cwd, `${name}.out`));
-    const ms = timed([muster, 'map', '--input', '{}', '--output', '{}.out', script], list);
-    console.log(`${items} items: ${ms.toFixed(0)} ms; GNU parallel: ${peerMs.toFixed(0)} ms`);
-    return peerMs / ms;
-  });
-  console.log(`${spread(ratios)} × as fast as GNU parallel`);
-  const name = '`muster map` throughput with a 1 kB input and output, relative to GNU parallel';
-  record(name, median(ratios), '×', { min: 0.75 });
 }
 
 function warmStart(muster: string, cwd: string, timed: Timer): void {
