@@ -41,6 +41,8 @@ import { FileList } from './task-files.tsx';
 /** The details of an array that has ended change only when its tasks are pruned. */
 const endedPollMs = 60_000;
 const runningPollMs = 3000;
+/** The controller reads all rows for each request of the table. */
+const tablePollMsPerItem = 0.5;
 /** A row lists this many files, and links to its task for the others. */
 const filesPerRowMax = 4;
 const sharesMax = 8;
@@ -265,7 +267,12 @@ export function ArrayItems({ array, onChanged }: ArrayProps & { readonly onChang
           onChanged={onChanged}
         />
       )}
-      <SweepResults key={id} id={id} pollMs={pollMs} />
+      <SweepResults
+        key={id}
+        id={id}
+        pollMs={Math.max(pollMs, array.count * tablePollMsPerItem)}
+        isEnded={endedAt !== null}
+      />
       {activity.data.value && <ArrayTimeline activity={activity.data.value} />}
       {elements.data.value === null ? (
         <LoadingOrError error={elements.error.value} />

@@ -32,9 +32,10 @@ const rowsPerStep = 20;
 interface Props {
   readonly id: string;
   readonly pollMs: number;
+  readonly isEnded: boolean;
 }
 
-export function SweepResults({ id, pollMs }: Props): JSX.Element | null {
+export function SweepResults({ id, pollMs, isEnded }: Props): JSX.Element | null {
   const filter = query.value.get('where') ?? '';
   const selection = {
     id,
@@ -43,7 +44,7 @@ export function SweepResults({ id, pollMs }: Props): JSX.Element | null {
     sort: query.value.get('order') ?? '',
   };
   const { data, error } = useLive(
-    JSON.stringify([selection, pollMs]),
+    JSON.stringify([selection, isEnded]),
     (signal) =>
       request('GET /arrays/:id/table', { ...selection, limit: loadedRowsMax }, { signal }),
     pollMs,

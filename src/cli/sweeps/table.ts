@@ -20,6 +20,8 @@ type Row = SweepTableView['rows'][number];
 
 /** The number of rows below the details of a job array. */
 const previewRows = 10;
+/** The totals need every row, which a look at the progress of a large batch should not wait for. */
+const previewedItemsMax = 5000;
 
 function columnOf(column: SweepTableView['columns'][number], at: number): Column<Row> {
   const { name, kind, unit } = column;
@@ -73,15 +75,12 @@ export async function showTable(
 
 /** Prints the first rows below the details of a job array. */
 export async function showPreview(cli: Cli, array: JobArrayView, typed: string): Promise<void> {
-  const table = await cli.request('GET /arrays/:id/table', {
-    ...selectionOf(array, typed),
-    limit: previewRows,
-  });
+  const hint = `muster: to see all rows, run: ${commandName()} show ${shellWords([typed])} --table`;
+  if (array.count > previewedItemsMax) return await cli.note(hint);
+  const query = { ...selectionOf(array, typed), limit: previewRows };
+  const table = await cli.request('GET /arrays/:id/table', query);
   if (table.total === 0) return;
   await cli.out.write('\n');
   await printForPeople(cli, table);
-  if (table.total > table.rows.length)
-    await cli.note(
-      `muster: to see all rows, run: ${commandName()} show ${shellWords([typed])} --table`,
-    );
+  if (table.total > table.rows.length) await cli.note(hint);
 }
