@@ -49,6 +49,7 @@ export function confinementRules(
 ): ConfinementRules {
   const packages = packageDirectory === undefined ? [] : [packageDirectory];
   const gpus = launch.devices ?? [];
+  const gpuFiles = (launch.gpuBinds ?? []).map(({ source }) => source);
   return {
     read: [
       ...host.systemDirectories,
@@ -57,7 +58,7 @@ export function confinementRules(
       ...packages,
       join(directory, confinementFiles.script),
       ...(secretsDirectory === undefined ? [] : [join(secretsDirectory, secretFiles.variables)]),
-      ...(launch.gpuBinds ?? []).map(({ source }) => source),
+      ...gpuFiles,
       ...(launch.hasProgram ? Object.values(programFiles()) : []),
     ],
     write: [
@@ -69,8 +70,11 @@ export function confinementRules(
     ],
     // POSIX semaphores are files in /dev/shm, and CUDA names its threads in /proc.
     unlisted: ['/dev/shm', ...(gpus.length > 0 ? ['/proc'] : [])],
-    // libdrm finds GPUs by listing this directory.
-    listed: gpus.length > 0 ? ['/dev/dri'] : [],
+    // libdrm finds GPUs by listing /dev/dri. In a clone, Bun lists the directory of the GPU self-test.
+    listed: [
+      ...(gpus.length > 0 ? ['/dev/dri'] : []),
+      ...gpuFiles.filter((path) => path.endsWith('.ts')).map((path) => dirname(path)),
+    ],
     hidden: [...host.hiddenDirectories, currentUnixAccount().homedir, '/etc/muster'],
     isOffline: launch.confinement === 'offline',
   };
