@@ -210,7 +210,7 @@ export class Delivery {
     }
   }
 
-  /** Saves the files that the task's node retains. A `glob` of null means that the archive has all of them. */
+  /** Saves files that the task's node retains. With a `glob` of null, the archive has all of them. */
   async saveRetained(
     task: Pick<EndedTask, 'id' | 'is_untrusted' | 'ended_at' | 'only_on_node'>,
     archive: RetainedArchive,

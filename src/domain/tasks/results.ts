@@ -2,8 +2,8 @@
  * Lists the results of an ended task. The cluster keeps a result until its owner has fetched it or has
  * accepted its loss. Everything else that a task leaves is a by-product, which expires.
  *
- * A result is in the controller's blob store or, if it could not be stored, on the task's node. A short stdout
- * is in the task's record.
+ * A result is in the controller's blob store or, if it could not be stored, on the task's node. A short
+ * stdout is in the task's record.
  */
 import type { AttemptOutcome, OutputTail } from './outcome.ts';
 

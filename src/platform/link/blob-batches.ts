@@ -1,7 +1,7 @@
 /**
- * Combines a node's concurrent transfers of small blobs into batches. A transfer that a batch does not complete
- * resolves with undefined. The caller then repeats it alone, which waits for a failover and reports the error
- * to the one task that it concerns.
+ * Combines a node's concurrent transfers of small blobs into batches. A transfer that a batch does not
+ * complete resolves with undefined. The caller then repeats it alone, which waits for a failover and reports
+ * the error to the one task that it concerns.
  */
 import { hash } from 'node:crypto';
 import type { Readable } from 'node:stream';
