@@ -13,7 +13,7 @@ import {
 } from '../../client/delivery/selection.ts';
 import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import { ReadAhead } from '../../client/read-ahead.ts';
+import type { ExpectedResult, ResultBatches } from '../../client/result-batches.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
 import { hasChangesOnNode } from '../../domain/tasks/results.ts';
@@ -69,7 +69,7 @@ export class ArrayDownload {
   readonly #values = new Map<number, readonly string[]>();
   /** The items that have appended to a common file. */
   readonly #appenders: number[] = [];
-  #ahead = new ReadAhead([]);
+  #batches: ResultBatches | undefined;
   #unclaimed: SkippedItems | undefined;
   #noticesLeft = reportedItemsMax;
   #hasExpired = false;
@@ -103,21 +103,19 @@ export class ArrayDownload {
     return `${fetchHint(id)} ${shellWords([...patterns, ...into, ...(all ? ['--all'] : [])])}`.trim();
   }
 
-  /** Announces the results that will be added next, so that their files are downloaded concurrently. */
-  expect(results: readonly JobArrayResultView[]): void {
+  /** Returns the stored files of a result that `add` is likely to request, in that order. */
+  filesOf(result: JobArrayResultView): readonly ExpectedResult[] {
+    const { task } = result;
+    return expectedOutputs(task, this.#selectionOf(result)).map((file) => ({
+      ...file,
+      taskId: task.id,
+    }));
+  }
+
+  /** Announces the results that will be added next, and the batches that have their files. */
+  expect(results: readonly JobArrayResultView[], batches: ResultBatches): void {
     this.#options.observer?.expect(results);
-    const expected = results.flatMap((result) => {
-      const { task, files: included = [] } = result;
-      return expectedOutputs(task, this.#selectionOf(result))
-        .filter(({ path }) => !included.some((file) => file.path === path))
-        .map(({ path, size_bytes: sizeBytes }) => ({
-          key: `${task.id} ${path}`,
-          sizeBytes,
-          open: () => this.#downloads.open(task, path),
-        }));
-    });
-    this.#ahead[Symbol.dispose]();
-    this.#ahead = new ReadAhead(expected);
+    this.#batches = batches;
   }
 
   #selectionOf({ task, declared_outputs: declared = [] }: JobArrayResultView): Selection {
@@ -139,6 +137,8 @@ export class ArrayDownload {
       task.output_metadata !== undefined || task.outputs.length > 0 || takesRetained || isIncluded;
     if (hasFiles) await this.#claimSkipped();
     if (hasFiles && values) this.#values.set(index, values);
+    // The batch that has the stdout precedes those of the files.
+    const stdout = this.#recorder && (await this.#batches?.take(task.id));
     const place = { index, subdirectory: subdirectoryOf(task, array), signal };
     const stored = await this.#reporting(task, array, signal, () =>
       this.#fetchStored(result, place),
@@ -160,7 +160,7 @@ export class ArrayDownload {
     this.#isDelivered.set(index, isMerged && retained !== undefined);
     if (stored?.appended.length) this.#appenders.push(index);
     if (isMerged && isInPlace(result, stored))
-      this.#recorder?.add(result, [...stored.files, ...stored.present]);
+      this.#recorder?.add(result, [...stored.files, ...stored.present], stdout);
   }
 
   /** Reports the files that have been saved since the last call to the controller, and records them. */
@@ -172,7 +172,6 @@ export class ArrayDownload {
 
   /** Call this when no further result will be added, also after a failure. */
   async finish(): Promise<void> {
-    this.#ahead[Symbol.dispose]();
     await this.confirm();
     await this.#downloads.finish();
     if (this.#hasItemDirectories)
@@ -243,15 +242,12 @@ export class ArrayDownload {
   }
 
   async #fetchStored(result: JobArrayResultView, place: Place): Promise<Delivered> {
-    const { task, files: included = [] } = result;
+    const { task } = result;
     const selection = this.#selectionOf(result);
     const appended = task.outputs.length > 0 ? appendedPaths(commandsOf(task.command)) : [];
-    const contents = new Map(included.map((file) => [file.path, file.content_base64]));
     const read = async (path: string) => {
-      const content = contents.get(path);
-      if (content !== undefined) return Readable.from([Buffer.from(content, 'base64')]);
-      const ahead = await this.#ahead.take(`${task.id} ${path}`);
-      return ahead ?? (await this.#downloads.open(task, path));
+      const content = await this.#batches?.take(task.id, path);
+      return content ? Readable.from([content]) : await this.#downloads.open(task, path);
     };
     const delivered = await this.#downloads
       .outputs(task, {

@@ -3,6 +3,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { stdoutReports } from '../../client/consumed-stdout.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { ResultBatches } from '../../client/result-batches.ts';
 import type { FetchedFiles } from '../../core/tasks/api/files.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import type { JobArrayResultView, JobArrayView } from '../../core/tasks/arrays/api.ts';
@@ -31,7 +32,7 @@ import type { ArrayDownload } from './array-download.ts';
 import { Departure } from './departure.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
 import { IdleGpus } from './idle-gpus.ts';
-import { printResult, RepeatedErrors, readStdoutAhead } from './item-output.ts';
+import { printResult, RepeatedErrors, storedStdoutOf } from './item-output.ts';
 import { RetryAdvice } from './retry-advice.ts';
 import type { SkippedItems } from './reuse/skipped-items.ts';
 import type { ItemStream } from './stream/item-stream.ts';
@@ -172,13 +173,17 @@ function resultReceiver(
 ) {
   const repeated = new RepeatedErrors();
   let noticesLeft = reportedFailuresMax;
-  let stdout = readStdoutAhead(client, []);
+  let batches = new ResultBatches(client, []);
   const incomplete: string[] = [];
   const printed: FetchedFiles[] = [];
   return {
     expect(results: readonly JobArrayResultView[]): void {
-      if (!isSilent) stdout = readStdoutAhead(client, results);
-      files?.expect(results);
+      const expected = results.flatMap((result) => [
+        ...(isSilent ? [] : storedStdoutOf(result)),
+        ...(files?.filesOf(result) ?? []),
+      ]);
+      batches = new ResultBatches(client, expected);
+      files?.expect(results, batches);
     },
     async add(result: JobArrayResultView, array: JobArrayView): Promise<void> {
       const { task } = result;
@@ -188,7 +193,7 @@ function resultReceiver(
       };
       const isRepeated = repeated.has(result, labels);
       await skipped?.printBefore(task.index ?? 0);
-      const printing = { printsErrors: !isRepeated, waitsForNode: !isOnce, ahead: stdout };
+      const printing = { printsErrors: !isRepeated, waitsForNode: !isOnce, batches };
       if (!isSilent && (await printResult(cli, client, result, labels, printing)))
         printed.push(...stdoutReports(task.id, result.stdout.size_bytes));
       else if (!isSilent)

@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { isOutage } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import { ReadAhead } from '../../client/read-ahead.ts';
+import type { ExpectedResult, ResultBatches } from '../../client/result-batches.ts';
 import type { OutputStreamName } from '../../core/tasks/api/logs.ts';
 import type { JobArrayResultView } from '../../core/tasks/arrays/api.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -44,29 +44,17 @@ export class RepeatedErrors {
   }
 }
 
-/** Downloads the long stdout of several results concurrently. */
-export function readStdoutAhead(
-  client: MusterClient,
-  results: readonly JobArrayResultView[],
-): ReadAhead {
-  const long = results.filter(
-    ({ stdout }) => Buffer.byteLength(stdout.tail_base64, 'base64') < stdout.size_bytes,
-  );
-  return new ReadAhead(
-    long.map(({ task, stdout }) => ({
-      key: task.id,
-      sizeBytes: stdout.size_bytes,
-      open: () => client.readLog(task.id, { stream: 'stdout', confirms: false }),
-    })),
-  );
+/** Returns the stdout of a result if it is stored as a blob. */
+export function storedStdoutOf({ task, stdout }: JobArrayResultView): readonly ExpectedResult[] {
+  const { sha256, size_bytes } = stdout;
+  return sha256 === undefined ? [] : [{ taskId: task.id, sha256, size_bytes }];
 }
 
 interface Printing {
   readonly printsErrors: boolean;
   /** Whether to wait for an unreachable node that has a long log. */
   readonly waitsForNode: boolean;
-  /** From `readStdoutAhead`. */
-  readonly ahead: ReadAhead;
+  readonly batches: ResultBatches;
 }
 
 /** Resolves with false if the item's stdout cannot be read in full. */
@@ -75,7 +63,7 @@ export async function printResult(
   client: MusterClient,
   { task, stdout, stderr }: JobArrayResultView,
   labels: Labels,
-  { printsErrors, waitsForNode, ahead }: Printing,
+  { printsErrors, waitsForNode, batches }: Printing,
 ): Promise<boolean> {
   // If the command could not start, print the reason, which is more informative than the sandbox's
   // own error output.
@@ -92,12 +80,12 @@ export async function printResult(
   for (const [stream, { size_bytes: size, tail_base64: tail }, output] of streams) {
     if (size === 0 || (stream === 'stderr' && !printsErrors)) continue;
     const bytes = Buffer.from(tail, 'base64');
-    const read = stream === 'stdout' ? await ahead.take(task.id) : undefined;
+    const whole =
+      bytes.length >= size ? bytes : stream === 'stdout' && (await batches.take(task.id));
     // The result includes only the tail of long output, so read the log in that case.
     // A result is reused even if the node with its stderr has been gone for long.
     const waits = waitsForNode && (stream === 'stdout' || task.reused_from === undefined);
-    const content =
-      bytes.length >= size ? [bytes] : (read ?? logOf(client, task.id, stream, waits));
+    const content = whole ? [whole] : logOf(client, task.id, stream, waits);
     try {
       await printOutput(output, content, labels);
     } catch (error) {

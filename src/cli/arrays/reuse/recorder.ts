@@ -15,6 +15,12 @@ const stdoutBytesMax = 16 << 20;
 /** Items without files are held until the batch has a result, so that it leaves nothing otherwise. */
 const heldMax = 10_000;
 
+interface Pending {
+  readonly result: JobArrayResultView;
+  readonly results: readonly FileState[];
+  readonly printed: Buffer | undefined;
+}
+
 export class Recorder {
   readonly #client: MusterClient;
   readonly #plan: BatchPlan;
@@ -22,7 +28,7 @@ export class Recorder {
   readonly #record: BatchRecord;
   readonly #checker = new FileChecker();
   readonly #sharedKeys = new Set<string>();
-  readonly #pending: { result: JobArrayResultView; results: readonly FileState[] }[] = [];
+  readonly #pending: Pending[] = [];
   readonly #unlisted: ReadonlySet<string>;
   #hasResults: boolean;
 
@@ -36,21 +42,24 @@ export class Recorder {
     this.#hasResults = hasResults;
   }
 
-  /** Call this only for a completed item, all of whose files have been saved. */
-  add(result: JobArrayResultView, files: Delivered['files']): void {
+  /**
+   * Call this only for a completed item, all of whose files have been saved.
+   * @param printed Its stored stdout, if that has been downloaded.
+   */
+  add(result: JobArrayResultView, files: Delivered['files'], printed?: Buffer): void {
     this.#hasResults ||= files.length > 0;
     if (result.stdout.size_bytes > stdoutBytesMax || this.#pending.length >= heldMax) return;
     const results = files.map(({ path, sha256 }) => resultState(this.#directory, path, sha256));
-    const { files: _content, ...summary } = result;
-    this.#pending.push({ result: summary, results });
+    // The stdout of all held items might not fit in memory.
+    this.#pending.push({ result, results, printed: this.#hasResults ? printed : undefined });
   }
 
   /** Writes the entries. Call this when the files are on the disk. */
   async save(): Promise<void> {
     if (!this.#hasResults) return;
     const entries: RecordEntry[] = [];
-    for (const { result, results } of this.#pending.splice(0))
-      entries.push(...(await this.#entriesOf(result, results)));
+    for (const pending of this.#pending.splice(0))
+      entries.push(...(await this.#entriesOf(pending)));
     await this.#record.append(entries);
   }
 
@@ -74,11 +83,11 @@ export class Recorder {
     await this.#record.append(corrected);
   }
 
-  async #entriesOf(result: JobArrayResultView, results: readonly FileState[]) {
+  async #entriesOf({ result, results, printed }: Pending) {
     const { task, values = [] } = result;
     const { recipe } = this.#plan;
     const index = task.index ?? 0;
-    const stdout = await this.#stdoutOf(result);
+    const stdout = printed ?? (await this.#stdoutOf(result));
     if (stdout === undefined) return [];
     // A file that the item has edited in place is compared as a result.
     const written = new Set(results.map(([path]) => posix.join(this.#directory, path)));

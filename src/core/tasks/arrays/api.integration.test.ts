@@ -1,4 +1,5 @@
 /** Tests of job array results, archives and limits through the HTTP API. */
+
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { rm, truncate } from 'node:fs/promises';
@@ -6,6 +7,7 @@ import { after, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
 import { startCluster } from '../../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../../daemon/testing/worker.ts';
+import { readBlobBatch } from '../../../domain/tasks/blob-batch.ts';
 import { unzipped } from '../../../lib/testing/unzip.ts';
 import type {
   JobArrayActivityView,
@@ -48,18 +50,15 @@ test('the results of a finished job array include the last task, even while it i
   assert.deepEqual([array.state, results.length], ['completed', 1]);
 });
 
-test('results include small output files on request, but no blob that a node has misreported', async () => {
+test('a batch has the small results of the named tasks, and no other blob', async () => {
   const outputs = [];
   for (const [path, body] of [
     ['small', 'one'],
-    ['large', 'x'.repeat(40_000)],
+    ['large', 'x'.repeat(2 << 20)],
   ] as const) {
     const sha256 = createHash('sha256').update(body).digest('hex');
     await client.call('PUT', `/api/v1/blobs/${sha256}`, { key, body });
-    outputs.push(
-      { path, sha256, size_bytes: body.length },
-      { path: `${path}-wrong`, sha256, size_bytes: 1 },
-    );
+    outputs.push({ path, sha256, size_bytes: body.length });
   }
   const json = { spec: { command: ['x'], outputs: ['*'] }, array: { first: 1, last: 1 } };
   const { id }: JobArrayView = (await client.call('POST', '/api/v1/arrays', { key, json })).json
@@ -72,9 +71,18 @@ test('results include small output files on request, but no blob that a node has
     assert.ok(page.results[0]);
     return page.results[0];
   };
-  assert.equal((await resultOf('')).files, undefined);
-  const { files, declared_outputs: declared } = await resultOf('&files=true');
-  assert.deepEqual(files, [{ path: 'small', content_base64: btoa('one') }]);
+  const { task, declared_outputs: declared } = await resultOf('&files=true');
+  const foreign = createHash('sha256').update('other').digest('hex');
+  await client.call('PUT', `/api/v1/blobs/${foreign}`, { key, body: 'other' });
+  const hashes = [foreign, ...outputs.map(({ sha256 }) => sha256)];
+  const download = async (tasks: readonly string[]) => {
+    const { body } = await client.open('POST', '/api/v1/blobs/download', {
+      key,
+      json: { hashes, tasks },
+    });
+    return (await Array.fromAsync(readBlobBatch(body))).map(({ content }) => String(content));
+  };
+  assert.deepEqual([await download([task.id]), await download([])], [['one'], []]);
   assert.deepEqual(declared, ['*']);
 });
 

@@ -128,6 +128,7 @@ export type JobArrayView = Wire<typeof JobArray>;
 const Output = Type.Object({
   size_bytes: Count,
   tail_base64: Type.String({ description: 'end of the output; the task log has all of it' }),
+  sha256: Type.Optional(Type.String({ description: 'set for a stdout that is stored as a file' })),
   figures_json: Type.Optional(
     Type.String({ description: 'the figures of a stdout, if they precede its end' }),
   ),
@@ -148,10 +149,6 @@ export const JobArrayResult = namedObject('JobArrayResult', {
     }),
     declared_outputs: Type.Array(Type.String(), {
       description: 'with `files`: the `outputs` of the task’s spec, and `.` for `output_changes`',
-    }),
-    files: Type.Array(Type.Object({ path: Type.String(), content_base64: Type.String() }), {
-      description:
-        'with `files`: the content of small output files; download the others separately',
     }),
   }),
 });
@@ -369,7 +366,9 @@ export const arrays = defineEndpoints('tasks', {
           minimum: -1,
           description: 'rank or index of the last result received',
         }),
-        files: Type.Boolean({ description: 'include the content of small output files' }),
+        files: Type.Boolean({
+          description: 'include the fields that a download of the files needs',
+        }),
       }),
       timeout_ms: timeout,
     },

@@ -5,6 +5,7 @@
 
 import type { Actor, Authoriser } from '../../../../cluster/access/controller.ts';
 import type { SecretBox } from '../../../../cluster/membership/identity/ports.ts';
+import { outputPatternsOf } from '../../../../domain/tasks/changed-files.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import { submittedCommand } from '../../../../domain/tasks/slurm-command.ts';
@@ -74,7 +75,6 @@ import { checkItems, ElementChecks } from './element-checks.ts';
 import { listElements, readActivity } from './inspection.ts';
 import { ItemUploads } from './item-uploads.ts';
 import { findLostOutputs, retryOf } from './lost-outputs.ts';
-import { smallFileReader } from './small-files.ts';
 import { StartBarrier } from './start-barrier.ts';
 import type { InputStorage } from './streams.ts';
 import type { ReadLog } from './whole-log.ts';
@@ -483,8 +483,7 @@ export class ArrayOperations {
     hasFinished: boolean,
     hasFiles: boolean,
   ): Promise<readonly JobArrayResultView[]> {
-    const { store, tasks, blobs, arrays } = this.#deps;
-    const readFiles = hasFiles ? smallFileReader(blobs) : async () => ({});
+    const { store, tasks, arrays } = this.#deps;
     const found = await store.elements(array.id, { by, after, limit: resultsMax });
     const items = await arrays.streams.itemsAt(
       array,
@@ -509,7 +508,7 @@ export class ArrayOperations {
       const withFiles = async () =>
         by === 'rank' && (await this.#isReplaced(array, task))
           ? { ...result, is_replaced: true }
-          : { ...result, ...(await readFiles(task)) };
+          : { ...result, ...(hasFiles && { declared_outputs: outputPatternsOf(task.spec) }) };
       results.push(withFiles());
     }
     return await Promise.all(results);
