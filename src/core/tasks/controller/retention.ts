@@ -396,8 +396,7 @@ export class Retention {
     const removed = new Set(records?.keys());
     const holders: Holder[] = [];
     const holdings: (Holding & { readonly sha256?: string })[] = [];
-    /** The latest generation of each element that has been retried. */
-    const generations = new Map<string, number>();
+    const isRetried = retryTest();
     for await (const task of this.#tasks()) {
       const { id, owner, spec, outcome, group, endedAt } = task;
       const results = resultsOf(outcome);
@@ -409,10 +408,7 @@ export class Retention {
       for (const sha256 of this.#deps.itemFilesOf?.(task) ?? [])
         if (endedAt !== null) spentAt.set(sha256, Math.max(endedAt, spentAt.get(sha256) ?? 0));
       const work = group?.kind === 'array' ? group.id : id;
-      const element = `${work}.${group?.index}`;
-      if ((generations.get(element) ?? 0) > (group?.generation ?? 0)) continue;
-      if (group?.kind === 'array' && group.generation > 0)
-        generations.set(element, group.generation);
+      if (isRetried(work, group)) continue;
       const positions = new Set(records.get(id));
       const expires = group?.kind === 'schedule';
       const hashes: string[] = [];
@@ -668,6 +664,19 @@ export class Retention {
         });
     });
   }
+}
+
+/** Returns a function that tests whether a retry has replaced an item's task. Call it for the newest first. */
+function retryTest(): (work: string, group: TaskRecord['group']) => boolean {
+  /** The latest generation of each item that has been retried. */
+  const generations = new Map<string, number>();
+  return (work, group) => {
+    if (group?.kind !== 'array') return false;
+    const item = `${work}.${group.index}`;
+    if ((generations.get(item) ?? 0) > group.generation) return true;
+    if (group.generation > 0) generations.set(item, group.generation);
+    return false;
+  };
 }
 
 /** The number of files and their total size on disk. */
