@@ -270,7 +270,8 @@ test('a removal that would lose a result needs consent, until the result is fetc
 test('a short stdout keeps its task in the history, and needs consent, until it is fetched', async (t) => {
   const world = await startWorld(t);
   const short = () => world.run({ path: 'stdout' }, { sizeBytes: 100 });
-  const [fetched, unfetched] = [await short(), await short()];
+  const fetched = await short();
+  const unfetched = await short();
   world.retention.fetched.record(fetched.task);
   const targetOf = ({ id }: TaskRecord): Target[] => [{ kind: 'task', id, name: id }];
   await world.removals.consent(targetOf(fetched.task));

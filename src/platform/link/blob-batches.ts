@@ -141,6 +141,7 @@ function batched<Transfer extends { readonly sizeBytes: number }, Result>(
   let senderCount = 0;
   const nextBatch = () =>
     inBatches(waiting.slice(0, blobBatchLimits.blobsMax), (it) => it.sizeBytes)[0] ?? [];
+  /** Never rejects. */
   async function sendAll(): Promise<void> {
     senderCount += 1;
     while (waiting.length > 0) {

@@ -666,7 +666,7 @@ export class Retention {
   }
 }
 
-/** Returns a function that tests whether a retry has replaced an item's task. Call it for the newest first. */
+/** Returns a function that tests whether a retry has replaced a task. Call it for the newest first. */
 function retryTest(): (work: string, group: TaskRecord['group']) => boolean {
   /** The latest generation of each item that has been retried. */
   const generations = new Map<string, number>();
