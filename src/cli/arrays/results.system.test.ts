@@ -135,7 +135,7 @@ test('a long stdout outlives the log on its node, and needs no consent once it h
   const { id: taskId } = JSON.parse(await succeed(`tasks show ${id}.2 --format json`));
   await deleteLog(taskId);
   assert.equal((await muster(`logs ${id}.2 --lines 9000`)).stdout, '2\n'.repeat(9000));
-  assert.match((await muster(`rm ${id} --yes`)).stderr, /3 tasks.*exists nowhere else/s);
+  assert.match((await muster(`rm ${id} --yes`)).stderr, /exists nowhere else.*standard output/s);
   assert.equal((await muster(`logs ${id}`)).stdout.length, 60_000);
   await succeed(`rm ${id} --yes`);
 });
