@@ -66,6 +66,7 @@ const itemFields = [
   'leaseMs',
   'totalLimits',
   'bundle',
+  'bundleWaitMs',
   'inputs',
   'onInputsPlaced',
 ] as const;
