@@ -365,7 +365,7 @@ export interface Launch {
    * with `mountsTrees`, and `FileProcessFacts.canMountTrees`.
    */
   readonly trees?: readonly string[];
-  /** One of `trees`, for whose directories `DriverExit.openedPaths` is wanted. */
+  /** One of `trees`, or the tree that is among `inputs`, for which `DriverExit.openedPaths` is wanted. */
   readonly watchedTree?: string;
   /**
    * A cached tree of the account to mount read-only at `packagesMountPoint`, in a sandbox without an image.

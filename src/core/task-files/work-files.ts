@@ -334,6 +334,11 @@ export class ProcessWorkFiles implements WorkFiles {
     this.#pin(user, prefix);
   }
 
+  async readSmallTree(work: WorkKey, name: string) {
+    const found = await this.#use(work, ({ channel }) => channel.call('readSmallTree', { name }));
+    return checked(workOutputs.smallFiles, found);
+  }
+
   async takenPaths(work: WorkKey, trees: readonly string[], paths: readonly string[]) {
     const found = await this.#use(work, ({ channel }) =>
       channel.call('takenPaths', { trees, paths }),

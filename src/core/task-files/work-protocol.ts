@@ -5,6 +5,7 @@
  * is the number of an open file on the same connection; see descriptor-channel.ts.
  */
 import { Original } from '../../domain/tasks/file-tree.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { operation, operationWithBody } from '../../lib/rpc/operations.ts';
 import { optional, Type } from '../../lib/schema.ts';
 
@@ -43,6 +44,18 @@ export const workOutputs = {
         isUnchanged: Type.Boolean(),
       }),
     }),
+  ),
+  smallFiles: Type.Array(
+    Type.Object(
+      {
+        path: Text,
+        mode: Type.Integer({ minimum: 0, maximum: 0o777 }),
+        modifiedAt,
+        ...optional({ base64: Type.String({ maxLength: 2 * taskLimits.smallFilesBytesMax }) }),
+      },
+      { additionalProperties: false },
+    ),
+    { maxItems: taskLimits.smallFilesMax },
   ),
   originals: Type.Array(Original),
   texts: Texts,
@@ -98,6 +111,8 @@ export const workProtocol = {
   hasIndependentParts: operation(Type.Object({ draft: Name })).returns<unknown>(),
   placeInDraft: operation(Type.Object({ draft: Name, file: NewFile })).returns<void>(),
   commitDraft: operation(Type.Object({ draft: Name, name: Name })).returns<void>(),
+  /** Returns `workOutputs.smallFiles`. */
+  readSmallTree: operation(Type.Object({ name: Name })).returns<unknown>(),
   /** Returns `workOutputs.texts`. */
   takenPaths: operation(Type.Object({ trees: Type.Array(Name), paths: Texts })).returns<unknown>(),
 

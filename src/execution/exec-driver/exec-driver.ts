@@ -820,9 +820,11 @@ export class ExecDriver implements Driver, RuntimeImages {
     if (!attempt.facts.runner) this.#parts.homes.schedule();
     attempt.reportStart?.();
     const { key, directory, record, events } = attempt.facts;
+    const openedPaths = this.#parts.sandboxItems.openedPathsOf(attempt);
+    const whole = openedPaths ? { ...exit, openedPaths } : exit;
     // If the driver has stopped, the next daemon finds the same exit and reports it.
     if (!this.#isStopped)
-      events.exited(key, withWrites(exit, directory, record, record.runner.bootId));
+      events.exited(key, withWrites(whole, directory, record, record.runner.bootId));
   }
 
   #track(work: Promise<void>): void {

@@ -1,6 +1,6 @@
 /**
- * Records which synced files and directories an attempt opens in its overlay, with inotify(7). All attempts
- * share one inotify instance, because closing one blocks for milliseconds.
+ * Records which synced files and directories an attempt opens in its working directory, with inotify(7).
+ * Attempts share an inotify instance, because closing one blocks for milliseconds.
  */
 import { isUtf8 } from 'node:buffer';
 import { constants } from 'node:fs';
@@ -40,12 +40,20 @@ export class OpenedPaths {
    * @param treeId Identifies the content of `tree`.
    */
   start(attempt: string, work: Directory, tree: Directory, treeId: string): void {
+    this.#start(attempt, work, () => this.#listingOf(tree, treeId));
+  }
+
+  /** Like `start`, for the top of `work` and these directories in it. */
+  startIn(attempt: string, work: Directory, directories: readonly string[]): void {
+    this.#start(attempt, work, () => ['', ...directories.map((path) => `${path}/`)]);
+  }
+
+  #start(attempt: string, work: Directory, list: () => readonly string[] | undefined): void {
     const watch: Watch = { descriptors: [], opened: new Set() };
     this.#watches.set(attempt, watch);
     this.#timer ??= setInterval(() => this.#drain(), drainMs).unref();
     try {
-      if (!this.#listingOf(tree, treeId)?.every((prefix) => this.#add(watch, work, prefix)))
-        watch.opened = null;
+      if (!list()?.every((prefix) => this.#add(watch, work, prefix))) watch.opened = null;
     } catch {
       watch.opened = null;
     }

@@ -19,16 +19,20 @@ import { inspect, keptLink, listEntries, type WorkTree } from './collect-files.t
 const foundMax = taskLimits.changedFilesMax + taskLimits.filesPerTaskMax;
 const visitedMax = 2 * taskLimits.syncEntriesMax + foundMax;
 
-/**
- * See `WorkFiles.collectChanges`.
- * @param isPlaced Whether an entry is as the node has placed it from a tree.
- * @param isSent Whether the task has received an entry with this name at the top of its directory.
- */
+interface SnapshotTests {
+  /** Whether an entry is as the node has placed it from a tree. */
+  isPlaced(this: void, path: string): boolean;
+  /** Whether the task has received an entry with this name at the top of its directory. */
+  isSent(this: void, name: string): boolean;
+  /** Whether it is known that nothing below a directory has changed. */
+  isUntouched(this: void, path: string): boolean;
+}
+
+/** See `WorkFiles.collectChanges`. */
 export async function collectChanges(
   tree: WorkTree,
   skipped: ReadonlySet<string>,
-  isPlaced: (path: string) => boolean,
-  isSent: (name: string) => boolean,
+  { isPlaced, isSent, isUntouched }: SnapshotTests,
 ): Promise<readonly ProducedFile[]> {
   const { uid } = await lstat(tree.root);
   const found: ProducedFile[] = [];
@@ -48,6 +52,7 @@ export async function collectChanges(
       const path = join(directory, name);
       if (isMachineLocal(name) || skipped.has(path)) continue;
       if (directory === '' && isByProduct(name) && !isSent(name)) continue;
+      if (isDirectory && isUntouched(path)) continue;
       if (isDirectory) directories.push(path);
       else if (name !== '' && isPlaced(path)) continue;
       else await add(path, isLink ? await linkAt(tree, path) : {});

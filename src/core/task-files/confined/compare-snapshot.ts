@@ -9,7 +9,7 @@ import { fingerprintOf } from '../../../domain/tasks/originals.ts';
 import { localPath, textOfName } from '../../../lib/byte-names.ts';
 import { descriptor } from '../../../lib/linux/mount-api.ts';
 import { chunksOf, isInside } from './file-content.ts';
-import { bytePath, isUnchangedSyncedFile, walk } from './trees.ts';
+import { bytePath, isUnchangedSyncedFile, isUntouchedDirectory, walk } from './trees.ts';
 
 type Fate = Original['fate'];
 type Kind = 'file' | 'directory' | 'link';
@@ -41,7 +41,7 @@ export async function compareSnapshot(
       )
         return true;
       const fate = absenceOf(path, kindOf(stats)) ?? 'changed';
-      if (fate === 'changed' && stats.isDirectory()) return true;
+      if (fate === 'changed' && stats.isDirectory()) return !isUntouchedDirectory(work, path, tree);
       const fingerprint = await fingerprintAt(bytePath(tree, bytes), stats);
       originals.set(path, {
         path,

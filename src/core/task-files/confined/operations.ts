@@ -16,6 +16,7 @@ import { extractArchive } from './extract-archive.ts';
 import { chunksOf, openOutput, placeCopy, placeFile, readHead } from './file-content.ts';
 import { placeEntries, placeLayout } from './place-layout.ts';
 import { findSavedTree, saveWork } from './saved-trees.ts';
+import { readSmallTree } from './small-tree.ts';
 import { hasIndependentParts, type PartEntry, savePart, takeSimilarTree } from './tree-parts.ts';
 import {
   copyTree,
@@ -23,6 +24,7 @@ import {
   isRewrittenAsInTree,
   isTaken,
   isUnchangedSyncedFile,
+  isUntouchedDirectory,
   TreeCache,
 } from './trees.ts';
 
@@ -75,6 +77,7 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       await placeCopy(cache.filesOf(draft), path, blob.fd, mode, modifiedAt);
     },
     commitDraft: ({ draft, name }) => cache.commit(draft, name),
+    readSmallTree: ({ name }) => readSmallTree(cache.filesOf(name)),
     takenPaths: ({ trees, paths }) =>
       paths.filter((path) => trees.some((name) => isTaken(cache.filesOf(name), path))),
 
@@ -156,12 +159,12 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       const isSent = (name: string) =>
         listed.includes(name) ||
         extractedTrees.some((tree) => isTaken(`${cache.root}${tree}/files`, name));
-      const files = await collectChanges(
-        { root: directory, aliases },
-        new Set(skipped),
-        isPlaced,
-        isSent,
-      );
+      const isUntouched = (path: string) =>
+        extractedTrees.some((tree) =>
+          isUntouchedDirectory(directory, path, `${cache.root}${tree}/files`),
+        );
+      const tests = { isPlaced, isSent, isUntouched };
+      const files = await collectChanges({ root: directory, aliases }, new Set(skipped), tests);
       // The client needs the new time of such a file.
       return files.map((file) =>
         isRewritten(directory, extractedTrees, file.source) ? { ...file, isUnchanged: true } : file,

@@ -31,6 +31,16 @@ export function isUnchangedSyncedFile(
   return isAsInTree(work, path, syncRoot);
 }
 
+/**
+ * Whether an overlay shows the tree's own directory. Any change below it would have copied it to the upper
+ * layer. It is false in a plain copy.
+ */
+export function isUntouchedDirectory(work: string, path: string, tree: string): boolean {
+  const cached = statIn(tree, path);
+  const found = cached?.isDirectory() ? statIn(work, path) : undefined;
+  return found !== undefined && found.ino === cached?.ino && found.ctimeMs === cached.ctimeMs;
+}
+
 /** A larger file that was written again counts as changed, without a comparison. */
 const comparedBytesMax = 16 << 20;
 

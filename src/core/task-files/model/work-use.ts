@@ -4,6 +4,7 @@ import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { withoutPackageInputs } from '../../../domain/tasks/packages.ts';
 import type { TaskSpec, TreeEntry } from '../../../domain/tasks/spec.ts';
+import { keepsState } from '../../../domain/tasks/storage-spec.ts';
 import { isPlainPath } from '../../../execution/model/small-files.ts';
 
 /** Whether the node puts files into the working directory before the launch, other than volume seeds. */
@@ -23,9 +24,10 @@ export function endsWithFiles({ outputs = [], memory_outputs = [] }: TaskSpec): 
 
 /** Whether the files that an attempt starts with, and that it is expected to write, are few and plain. */
 export function filesTravelWithBundle({ bundle, spec, ownInputs = 0 }: Assignment): boolean {
-  const { inputs = [], outputs = [], ...others } = withoutPackageInputs(spec);
+  const { inputs = [], outputs = [], sync: _sync, ...others } = withoutPackageInputs(spec);
   if (
     bundle === undefined ||
+    !mayHaveSmallTree(spec) ||
     spec.image !== undefined ||
     startsWithFiles(others) ||
     endsWithFiles(others)
@@ -43,6 +45,19 @@ export function filesTravelWithBundle({ bundle, spec, ownInputs = 0 }: Assignmen
     (totalBytes <= taskLimits.smallFilesBytesMax || mayPassAll()) &&
     inputs.every((file) => file.link === undefined && isPlainPath(file.path)) &&
     outputs.every(isPlainPath)
+  );
+}
+
+/** Whether the synced directory, if there is one, seems small and needs no new modification times. */
+function mayHaveSmallTree(spec: TaskSpec): boolean {
+  if (spec.sync === undefined) return true;
+  const { archives, times, files = Infinity } = spec.sync;
+  const archivedBytes = archives.reduce((sum, archive) => sum + archive.size_bytes, 0);
+  return (
+    times !== undefined &&
+    !keepsState(spec) &&
+    files < taskLimits.smallFilesMax &&
+    archivedBytes <= 2 * taskLimits.smallFilesBytesMax
   );
 }
 

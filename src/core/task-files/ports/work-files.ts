@@ -6,6 +6,7 @@ import type { FileState } from '../../../domain/tasks/checkpoint.ts';
 import type { Original } from '../../../domain/tasks/file-tree.ts';
 import { type Link } from '../../../domain/tasks/file-tree.ts';
 import type { PackedInput } from '../../../domain/tasks/received-inputs.ts';
+import type { SmallFile } from '../../../execution/model/small-files.ts';
 import type { AttemptKey } from '../../../execution/ports.ts';
 import type { EvictionPressure } from '../model/trees.ts';
 import type { SnapshotQuery } from './attempt-directories.ts';
@@ -179,6 +180,8 @@ export interface WorkFiles {
   ): Promise<{ readonly name: string; readonly record: string } | undefined>;
   /** Protects the trees whose names start with `prefix` from eviction, while the attempt lasts. */
   keepTrees(user: TreeUser, prefix: string): void;
+  /** Resolves with the entries of a tree, or with none unless they can travel with a bundle. */
+  readSmallTree(work: WorkKey, name: string): Promise<readonly SmallFile[]>;
   /** The paths at which one of the trees has an entry, or a file or link in place of a parent directory. */
   takenPaths(
     work: WorkKey,

@@ -3,7 +3,8 @@
 import { dirname, join } from 'node:path';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
-import type { SmallFile } from '../../model/small-files.ts';
+import { type SmallFile, sizeOfSmallFile } from '../../model/small-files.ts';
+import { OpenedPaths } from '../../mounts/opened-paths.ts';
 import { unmountWork } from '../../mounts/work-overlay.ts';
 import type { DriverExit, Launch } from '../../ports.ts';
 import { type Attempt, attemptName, directoryName } from '../attempt.ts';
@@ -48,6 +49,8 @@ interface Spare {
   readonly pipes: string;
   /** Those of the latest item. */
   inputs: readonly SmallFile[];
+  /** Whether some of them are the files of a synced directory. */
+  hasTree?: boolean;
   /** The result of `writeSmallTree` for them. */
   versions?: ReadonlyMap<string, string>;
 }
@@ -58,6 +61,9 @@ export class SandboxItems {
   /** The runners whose last item had more output than a pipe can hold. The next one would block. */
   readonly #verbose = new WeakSet<Runner>();
   readonly #needsLargePipes = new WeakSet<Runner>();
+  /** Created for the first item whose inputs include a synced directory. */
+  #watches: OpenedPaths | undefined;
+  readonly #opened = new WeakMap<Attempt, readonly string[] | undefined>();
 
   constructor(deps: ItemsDeps) {
     this.#deps = deps;
@@ -94,6 +100,7 @@ export class SandboxItems {
       const record = spare
         ? this.#prepareInSpare(deps, launch, runner, spare, shared)
         : await prepareInDirectory(deps, launch, runner, shared);
+      if (hasTreeAsInputs(launch)) this.#watch(launch, spare);
       const job = { ...jobOf(host, launch, runner), sandbox, isItem: true };
       return { record, group: group && groupSince(group, usageBefore), stdin: undefined, job };
     } catch (error) {
@@ -102,6 +109,26 @@ export class SandboxItems {
       host.cpuPins.release(attemptName(key));
       throw error;
     }
+  }
+
+  #watch({ directory, inputs = [] }: Launch, spare: Spare | undefined): void {
+    using attempt = spare ? undefined : Directory.open(directory);
+    using own = attempt?.openDirectory('work');
+    const work = spare?.directory.work ?? own;
+    const directories = inputs.filter((it) => sizeOfSmallFile(it) === undefined);
+    if (work)
+      (this.#watches ??= new OpenedPaths()).startIn(
+        directory,
+        work,
+        directories.map(({ path }) => path),
+      );
+  }
+
+  /** Ends the watch of an item's synced files. See `DriverExit.openedPaths`. */
+  openedPathsOf(attempt: Attempt): readonly string[] | undefined {
+    if (this.#watches && !this.#opened.has(attempt))
+      this.#opened.set(attempt, this.#watches.stop(attempt.facts.directory));
+    return this.#opened.get(attempt);
   }
 
   /** Must not yield, because the item could otherwise get a directory halfway. */
@@ -123,6 +150,7 @@ export class SandboxItems {
     directory.record.write(JSON.stringify(record));
     directory.script.write(scriptOf(deps, launch, record));
     spare.inputs = launch.inputs ?? [];
+    spare.hasTree = hasTreeAsInputs(launch);
     spare.versions = writeSmallTree(directory.work, spare.inputs, {
       empty: directory.emptyDirectories,
     });
@@ -173,12 +201,14 @@ export class SandboxItems {
    */
   end(attempt: Attempt, runner: Runner, endedAt: number): DriverExit | undefined {
     const { host, items, volumes } = this.#deps;
+    // Reading the results opens files too.
+    this.openedPathsOf(attempt);
     const spare = this.#spares.get(runner);
     if (!spare || attempt.wasSignalled) return undefined;
     let exit: DriverExit | undefined;
     try {
       const result = readResult(this.#deps, attempt, spare, endedAt);
-      if (!result) return undefined;
+      if (!result) return void items.releaseHeld(attempt.facts.directory);
       items.update(attempt.facts.directory, { end: result.end });
       ({ exit } = result.end);
       volumes.claims.release(attempt.name);
@@ -203,11 +233,13 @@ export class SandboxItems {
   }
 }
 
+const hasTreeAsInputs = ({ watchedTree, trees }: Launch) => watchedTree !== undefined && !trees;
+
 /** Returns undefined unless the item has exited by itself and has left little behind. */
 function readResult(
   { host, items }: ItemsDeps,
   attempt: Attempt,
-  { directory: spare, inputs, versions }: Spare,
+  { directory: spare, inputs, versions, hasTree }: Spare,
   endedAt: number,
 ) {
   const { directory, group } = attempt.facts;
@@ -244,6 +276,8 @@ function readResult(
         )
       : work.some((it) => it.path === path && versionOf(it.stats) === versions?.get(path)),
   );
+  // Only the file process can compare a changed file with the tree.
+  if (hasTree && unchanged.length < inputs.length) return undefined;
   return {
     end: {
       record,

@@ -19,6 +19,7 @@ import { canRestartLocally, type SavedReplica } from '../../model/local-restart.
 import type { AttemptHook, PreparingAttempt } from '../attempt-hook.ts';
 import { uploadsOf } from '../launch-mounts.ts';
 import { throwIfAborted, unlessAborted } from '../waiting.ts';
+import { smallProjectReader } from './small-project.ts';
 
 interface Deps {
   readonly workFiles: WorkFiles;
@@ -34,6 +35,7 @@ export function inputsHook(
 ): AttemptHook {
   const { workFiles } = deps;
   const isWorthKeeping = reuseTest();
+  const readProject = smallProjectReader(workFiles);
   return {
     name: 'inputs',
     async prepare(attempt, { syncTree, environment, isForSetup }) {
@@ -45,11 +47,14 @@ export function inputsHook(
           (file) => !isImageArchive(spec, file),
         ) ?? [];
       const travels =
+        isolationLevel === 'sandbox' &&
         filesTravelWithBundle(assignment) &&
         (keepsTimes || totalBytes(inputs) <= taskLimits.smallFilesBytesMax);
-      if (inputs.length > 0 && isolationLevel === 'sandbox' && travels) {
+      const project = travels && syncTree ? await readProject(assignment, syncTree, inputs) : [];
+      if (travels && project && inputs.length + project.length > 0) {
         const readAll = () => unlessAborted(abort, smallInputsOf(deps.files, inputs));
-        return { inputs: await attempt.timer.measure('inputs', readAll, totalBytes(inputs)) };
+        const own = await attempt.timer.measure('inputs', readAll, totalBytes(inputs));
+        return { inputs: [...project, ...own], ...(syncTree && { watchedTree: syncTree }) };
       }
       const uploads = uploadsOf(assignment);
       // A reboot discards the trees, and the node may then have to rebuild them without the controller.

@@ -57,7 +57,9 @@ export async function findChanges(
   // A renamed input does not count as written.
   const mayHaveChanges = report.files
     ? report.files.length > 0
-    : report.written.count > 0 || spec.inputs?.some(isRegularFile);
+    : report.written.count > 0 ||
+      spec.inputs?.some(isRegularFile) ||
+      (spec.sync && assignment.bundle !== undefined);
   if (!spec.output_changes || !mayHaveChanges) return undefined;
   const retained = (problem: string) => ({ files: [], problem: problem.slice(0, 1000) });
   try {
