@@ -31,7 +31,7 @@ import { type Snapshot, scopeOf, takeSnapshot, withSnapshot } from '../tasks/sna
 import { type RunOptions, returnedPatterns } from '../tasks/spec.ts';
 import { submit } from './actions.ts';
 import { Collection } from './collection.ts';
-import { type ItemFiles, itemFiles, localFilesOf } from './item-files.ts';
+import { type ItemFiles, itemFiles, localFilesOf, plainItemTest } from './item-files.ts';
 import type { BatchPlan } from './reuse/batch-plan.ts';
 import { SkippedItems } from './reuse/skipped-items.ts';
 import { syncedTreeOf } from './reuse/synced-tree.ts';
@@ -75,14 +75,30 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
   const usesIndex =
     texts.some((text) => text.includes('{#}')) ||
     [call.script, ...scripts].some((text) => text.includes('MUSTER_INDEX'));
-  const resultsOf = (element: Element) =>
-    (recipe && earlier?.resultsOf({ recipe, usesIndex }, element)) || [];
+  const entries = new Map<Element, RecordEntry>();
+  /** The items that still get only the files that are their values, as most do. */
+  const plain = new Set<Element>();
+  if (recipe && earlier)
+    for (const element of call.elements) {
+      const entry = earlier.entryOf({ recipe, usesIndex }, element);
+      if (entry === undefined) continue;
+      entries.set(element, entry);
+      const { values } = element;
+      const hadValues =
+        entry.inputs.length === values.length &&
+        entry.inputs.every(([path], at) => path === values[at]);
+      if (hadValues && common.isPlain(element, earlier.resultsOf(entry))) plain.add(element);
+    }
+  const resultsOf = (element: Element) => {
+    const entry = entries.get(element);
+    return (entry && earlier?.resultsOf(entry)) ?? [];
+  };
   const filesOf = (element: Element) => {
     const results =
       given.outputDir === undefined || given.outputDir === '.' ? resultsOf(element) : [];
     return common.filesOf(element, results.length <= earlierResultsMax ? results : []);
   };
-  const snapshot = await common.takeSnapshot(resultsOf);
+  const snapshot = await common.takeSnapshot(resultsOf, plain);
   const listed = snapshot.listed.map((local) => ({
     local,
     path: local,
@@ -90,20 +106,23 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
     kind: 'implied' as const,
   }));
   const named = recipe ? localFilesOf(listed).map((path) => observe(path, startedAtMs)) : [];
-  const { entries = [] } = scanned ?? snapshot.tree ?? {};
+  const { entries: synced = [] } = scanned ?? snapshot.tree ?? {};
   const plan = recipe &&
     earlier && {
       recipe,
       usesIndex,
-      synced: syncedTreeOf({ entries, named }, earlier, startedAtMs, [call.script, ...scripts]),
+      synced: syncedTreeOf({ entries: synced, named }, earlier, startedAtMs, [
+        call.script,
+        ...scripts,
+      ]),
     };
 
   const current = new Map<number, RecordEntry>();
   if (plan)
-    for (const element of call.elements) {
-      const inputsOf = () => localFilesOf(common.filesOf(element).sources);
-      const entry = await earlier.find(plan, element, inputsOf);
-      if (entry) current.set(element.index, entry);
+    for (const [element, entry] of entries) {
+      const inputs = plain.has(element) ? undefined : localFilesOf(common.filesOf(element).sources);
+      const isCurrent = earlier.isCurrent(plan, entry, inputs);
+      if (isCurrent === true || (await isCurrent)) current.set(element.index, entry);
     }
   await noteUpToDate(cli, current.size, call.elements.length, given.reuse === true);
   const skipped =
@@ -169,8 +188,16 @@ export interface Common {
   readonly scanned: ScannedDirectory | undefined;
   readonly startedAtMs: number;
   filesOf(this: void, element: Element, results?: Words): ItemFiles;
-  /** @param resultsOf Returns the earlier results of an item. */
-  takeSnapshot(resultsOf: (element: Element) => Words): Promise<Snapshot>;
+  /** See `plainItemTest`. */
+  isPlain(element: Element, results: Words): boolean;
+  /**
+   * @param resultsOf Returns the earlier results of an item.
+   * @param plain The items for which `isPlain` holds.
+   */
+  takeSnapshot(
+    resultsOf: (element: Element) => Words,
+    plain: ReadonlySet<Element>,
+  ): Promise<Snapshot>;
 }
 
 /** Uploads what the flags name for all items. */
@@ -218,11 +245,15 @@ async function prepareCommon(
     scanned,
     startedAtMs,
     filesOf,
-    async takeSnapshot(resultsOf) {
+    isPlain: isLocal ? plainItemTest({ templates, scope, isCode }) : () => false,
+    async takeSnapshot(resultsOf, plain) {
       const { elements } = call;
       const collection = new Collection({
         elements,
-        filesOf,
+        sourcesOf: (element) =>
+          plain.has(element)
+            ? element.values.map((local) => ({ local, isDirectory: false }))
+            : filesOf(element).sources,
         resultsOf,
         scripts,
         isCode,

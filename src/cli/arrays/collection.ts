@@ -9,7 +9,7 @@ import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { type Named, withinTest } from '../tasks/snapshot/named-files.ts';
 import { codeFile } from '../tasks/snapshot/runs-local-code.ts';
-import type { ItemFiles } from './item-files.ts';
+import type { ItemSource } from './item-files.ts';
 
 interface Batch {
   readonly elements: readonly Element[];
@@ -18,7 +18,7 @@ interface Batch {
   readonly scripts: readonly string[];
   /** What the command names for all items. */
   readonly named: Named;
-  filesOf(element: Element): ItemFiles;
+  sourcesOf(element: Element): readonly Pick<ItemSource, 'local' | 'isDirectory'>[];
   resultsOf(element: Element): readonly string[];
 }
 
@@ -69,7 +69,7 @@ export class Collection {
       // One item's code can import another's.
       if (batch.isCode) continue;
       const values = new Set(element.values.map((value) => posix.normalize(value)));
-      for (const { local, isDirectory } of batch.filesOf(element).sources) {
+      for (const { local, isDirectory } of batch.sourcesOf(element)) {
         const path = posix.normalize(local);
         if (codeFile.test(path)) continue;
         members.own.add(path);

@@ -81,6 +81,30 @@ export function itemFiles({ templates, options, scope, synced, isCode }: Rules) 
   };
 }
 
+/**
+ * Returns a function that shows, much faster than `itemFiles`, that an item whose values are files gets no
+ * other file than these and its earlier results. It returns false in case of doubt.
+ */
+export function plainItemTest({
+  templates,
+  scope,
+  isCode,
+}: Pick<Rules, 'templates' | 'scope' | 'isCode'>) {
+  const words = scope.varying.filter(({ text, isPlace }) => !isPlace && text !== '{}');
+  const isPossible = templates.length === 0 && !isCode && !words.some((it) => it.isPattern);
+  return (element: Element, results: Words): boolean => {
+    const isAlone = (path: string) => scope.sideFilesOf(path).length === 0;
+    const addsNothing = (path: string) =>
+      element.values.includes(path) ||
+      (results.includes(path) ? isAlone(path) : statOf(innerPath(path) ?? '') === undefined);
+    return (
+      isPossible &&
+      element.values.every(isAlone) &&
+      words.every(({ text }) => fillPath(text, element).every(addsNothing))
+    );
+  };
+}
+
 const overlap = (path: string, other: string | undefined) =>
   other !== undefined && (isWithin(path, other) || isWithin(other, path));
 

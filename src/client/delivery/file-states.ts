@@ -48,6 +48,12 @@ export function resultState(directory: string, path: string, sha256: string): Fi
     : [path, '?', ''];
 }
 
+/** Whether the metadata of a file shows that it is unchanged. */
+export function hasVersion([path, version]: FileState, directory = '.'): boolean {
+  const stats = statOf(directory === '.' ? path : `${directory}/${path}`);
+  return stats !== undefined && versionOf(stats) === version;
+}
+
 /** Reads each file at most once. */
 export class FileChecker {
   readonly #hashes = new Map<string, Promise<string>>();

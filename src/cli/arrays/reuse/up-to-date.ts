@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { posix } from 'node:path';
 import { BatchRecord, type RecordEntry } from '../../../client/delivery/batch-record.ts';
-import { FileChecker, type FileState } from '../../../client/delivery/file-states.ts';
+import { FileChecker, type FileState, hasVersion } from '../../../client/delivery/file-states.ts';
 import type { Element } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { reuseIdentity, reuseObstacle } from '../../../core/tasks/receipts/model/reuse.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
@@ -60,32 +60,51 @@ export class EarlierResults {
     return new Set(entries.flatMap(({ edited = [] }) => edited));
   }
 
+  entryOf(
+    plan: Pick<BatchPlan, 'recipe' | 'usesIndex'>,
+    element: Element,
+  ): RecordEntry | undefined {
+    return this.#entries.size > 0 ? this.#entries.get(keyOf(plan, element)) : undefined;
+  }
+
   /** Returns the results of an item that are not synced files, relative to the current directory. */
-  resultsOf(plan: Pick<BatchPlan, 'recipe' | 'usesIndex'>, element: Element): readonly string[] {
-    const entry = this.#entries.size > 0 ? this.#entries.get(keyOf(plan, element)) : undefined;
-    const paths = entry?.results.map(([path]) => posix.join(this.#directory, path)) ?? [];
-    return entry?.edited ? paths.filter((path) => !entry.edited?.includes(path)) : paths;
+  resultsOf({ results, edited }: RecordEntry): readonly string[] {
+    const directory = this.#directory;
+    const paths = results.map(([path]) => (directory === '.' ? path : posix.join(directory, path)));
+    return edited ? paths.filter((path) => !edited.includes(path)) : paths;
   }
 
   /**
-   * Resolves with the item's entry if it is up to date.
-   * @param inputsOf Returns the paths of the local files that the item would get now.
+   * Returns whether an item is up to date. It needs no promise if the metadata of its files shows that.
+   * @param inputs The paths of the local files that the item would get now, unless they are the recorded ones.
    */
-  async find(
+  isCurrent(
     plan: Omit<BatchPlan, 'inputs'>,
-    element: Element,
-    inputsOf: () => readonly string[],
-  ): Promise<RecordEntry | undefined> {
-    const entry = this.#entries.size > 0 ? this.#entries.get(keyOf(plan, element)) : undefined;
-    if (entry === undefined || this.#packages?.has(entry.packages) === false) return undefined;
+    entry: RecordEntry,
+    inputs: readonly string[] | undefined,
+  ): boolean | Promise<boolean> {
+    if (this.#packages?.has(entry.packages) === false) return false;
+    if (inputs && !this.#hasInputs(entry, inputs)) return false;
+    const isUntouched =
+      entry.digests === undefined &&
+      (entry.uses === undefined || this.#isSharedValid.get(entry.uses)) &&
+      entry.results.every((state) => hasVersion(state, this.#directory)) &&
+      entry.inputs.every((state) => hasVersion(state));
+    const hasStdout = () =>
+      entry.stdout === undefined || this.record.readStdout(entry) !== undefined;
+    const compare = async () =>
+      (entry.uses === undefined || (await this.#isShared(entry.uses, plan))) &&
+      (await this.#isValid(entry, plan)) &&
+      hasStdout();
+    return isUntouched ? hasStdout() : compare();
+  }
+
+  #hasInputs(entry: RecordEntry, inputs: readonly string[]): boolean {
     const recorded = new Set(entry.inputs.map(([path]) => path));
     const isKnown = (path: string) =>
       recorded.delete(path) ||
       entry.results.some(([it]) => posix.join(this.#directory, it) === path);
-    if (!inputsOf().every(isKnown) || recorded.size > 0) return undefined;
-    if (entry.uses !== undefined && !(await this.#isShared(entry.uses, plan))) return undefined;
-    const isValid = (await this.#isValid(entry, plan)) && this.record.readStdout(entry);
-    return isValid ? entry : undefined;
+    return inputs.every(isKnown) && recorded.size === 0;
   }
 
   async #isShared(key: string, plan: Pick<BatchPlan, 'synced'>): Promise<boolean> {

@@ -27,7 +27,7 @@ import { resumedStream, startArray } from '../actions.ts';
 import { ArrayDownload, type ArrayFetchOptions } from '../array-download.ts';
 import { type Common, planBatch } from '../batch.ts';
 import { readArray } from '../follow-array.ts';
-import { itemFiles, localFilesOf } from '../item-files.ts';
+import { itemFiles, localFilesOf, plainItemTest } from '../item-files.ts';
 import { readTable } from '../lists.ts';
 import { loadPlan } from '../reuse/batch-plan.ts';
 import type { ItemStream } from '../stream/item-stream.ts';
@@ -154,6 +154,7 @@ export class ShareRun {
       scanned: undefined,
       startedAtMs: Date.now(),
       filesOf: itemFiles({ templates, options, scope, synced: undefined, isCode: false }),
+      isPlain: plainItemTest({ templates, scope, isCode: false }),
       takeSnapshot: async () => ({
         tree: undefined,
         isWhole: false,

@@ -94,9 +94,16 @@ const families: readonly (readonly [RegExp, RegExp])[] = [
   [/^\.(gltf|cue)$/i, /^\.bin$/i],
 ];
 
+/** Matches at least every name that the two rules above can select. */
+const sideName = new RegExp(
+  [addedEnding, ...families.map(([, side]) => side)].map(({ source }) => source.slice(1)).join('|'),
+  'i',
+);
+
 /** It lists each directory once, so that a batch costs no more for each further item. */
 export class NameFinder {
   readonly #listings = new Map<string, Words>();
+  readonly #hasSideNames = new Map<string, boolean>();
   readonly #isDirectory = new Map<string, boolean>();
 
   /** @param element Fills in the placeholders. */
@@ -115,7 +122,7 @@ export class NameFinder {
     });
     for (const path of new Set(texts.flatMap((text) => innerPath(text) ?? []))) {
       const stats = statOf(path);
-      if (stats?.isFile()) for (const file of [path, ...this.#sideFilesOf(path)]) files.add(file);
+      if (stats?.isFile()) for (const file of [path, ...this.sideFilesOf(path)]) files.add(file);
       else if (stats?.isDirectory()) directories.add(path);
       else parents.add(this.#parentOf(path));
     }
@@ -135,7 +142,14 @@ export class NameFinder {
     return parent === '.' || this.#isDirectory.get(parent) ? parent : this.#parentOf(parent);
   }
 
-  #sideFilesOf(path: string): Words {
+  sideFilesOf(path: string): Words {
+    const parent = path.slice(0, Math.max(0, path.lastIndexOf('/')));
+    if (!this.#hasSideNames.has(parent))
+      this.#hasSideNames.set(
+        parent,
+        this.#namesIn(parent, '').some((it) => sideName.test(it)),
+      );
+    if (!this.#hasSideNames.get(parent)) return [];
     const { dir, base, name: stem, ext } = posix.parse(path);
     const family = families.find(([own]) => own.test(ext))?.[1];
     return [

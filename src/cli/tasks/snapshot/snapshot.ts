@@ -47,6 +47,7 @@ export interface Scope {
   readonly isProject: boolean;
   /** Finds what the task should get of some words. */
   find(this: void, ...query: Parameters<NameFinder['find']>): Named;
+  sideFilesOf(this: void, path: string): Words;
 }
 
 /** @param items Whether the items of a batch are local files, and whether they are run as code. */
@@ -108,7 +109,8 @@ export function scopeOf(
       runsLocalCode(setup) ||
       ((items.areFiles === true || named.files.length + named.directories.length > 0) &&
         isInWorkTree()));
-  return { named, varying: words.filter(({ text }) => hasPlaceholder(text)), isProject, find };
+  const varying = words.filter(({ text }) => hasPlaceholder(text));
+  return { named, varying, isProject, find, sideFilesOf: (path) => finder.sideFilesOf(path) };
 }
 
 const homeOf = ({ env }: Pick<Cli, 'env'>) => realPathOf(env['HOME'] || homedir());
