@@ -16,6 +16,7 @@ import { hasChangesOnNode } from '../../domain/tasks/results.ts';
 import { counted } from '../../lib/counted-names.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
+import { formatSize } from '../../lib/size.ts';
 import { type Cli, commandName } from '../cli.ts';
 import { withInterruptCleanup } from '../environment.ts';
 import { OutputClosed } from '../output.ts';
@@ -23,6 +24,8 @@ import { showTransfer } from '../progress.ts';
 
 /** Maximum number of file names in a message. */
 const namesShownMax = 5;
+/** From this size on, the summary gives the size of `.muster/replaced`. */
+const largeReplacedBytes = 1 << 30;
 
 /** Creates the directory if needed. Rejects with INVALID_ARGUMENT if it is not writable. */
 export async function prepareDirectory(directory: string, flag = '--output-dir'): Promise<void> {
@@ -196,6 +199,11 @@ export class Downloads {
     // This is the only pointer to the user's own data, so `--quiet` does not hide it.
     if (count > 0)
       await this.#cli.err.write(`muster: ${changes}; the earlier content is in ${places}\n`);
+    const kept = this.#delivery.directory.measureReplaced();
+    if (kept && kept.sizeBytes >= largeReplacedBytes)
+      await this.#cli.note(
+        `muster: ${printable(join(this.#directory, kept.path))} holds at least ${formatSize(kept.sizeBytes)} of earlier content; delete what you no longer need`,
+      );
     for (const { first, count: number } of this.#withheld.values()) {
       const remedy = first.reason.includes('did not receive')
         ? '; send the file with --input, or let the task replace it with --output'

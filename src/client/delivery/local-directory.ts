@@ -31,6 +31,8 @@ export interface Replacement {
 
 /** Concurrent flushes share the commits of the file system's journal. */
 const concurrentFlushes = 32;
+/** Measuring this many entries takes about 0.1 s. */
+const measuredEntriesMax = 20_000;
 const removedSuffix = '-removed';
 /** A directory with one of these files is a cache or a Python environment. */
 export const cacheMarks = ['CACHEDIR.TAG', 'pyvenv.cfg', 'conda-meta'];
@@ -56,6 +58,7 @@ export class LocalDirectory {
   /** The hash of the file that was examined last, so that it is read once. */
   #examined: { readonly version: string; readonly sha256: string } | undefined;
   #hasExpired = false;
+  #hasKept = false;
   removedCount = 0;
   readonly #unflushed = new Set<string>();
   readonly #home = realPathOf(homedir());
@@ -72,6 +75,25 @@ export class LocalDirectory {
   get replaced(): { readonly count: number; readonly directories: readonly string[] } {
     const directories = [...this.#kept].map((path) => path.split('/', 3).join('/'));
     return { count: this.#kept.size, directories: [...new Set(directories)] };
+  }
+
+  /**
+   * Returns the directory of all replaced files, relative to the root, and a lower bound of its size. Returns
+   * undefined if this object has added nothing to it.
+   */
+  measureReplaced(): { readonly path: string; readonly sizeBytes: number } | undefined {
+    if (!this.#hasKept) return undefined;
+    const path = `${this.#own}/replaced`;
+    const pending = [Buffer.from(`${this.root}/${path}`)];
+    let sizeBytes = 0;
+    for (const local of pending.values().take(measuredEntriesMax)) {
+      const found = statOf(local);
+      if (found?.isFile()) sizeBytes += found.size;
+      if (!found?.isDirectory() || !allows(local, fs.constants.R_OK)) continue;
+      for (const name of fs.readdirSync(local, 'buffer'))
+        pending.push(Buffer.concat([local, Buffer.from('/'), name]));
+    }
+    return { path, sizeBytes };
   }
 
   has(path: string): boolean {
@@ -159,7 +181,7 @@ export class LocalDirectory {
     const place = join(this.root, dirname(path));
     if (!entry.directory && !isSent && (hasLink ? realPathOf(place) : place) === this.#home)
       return 'it would be directly in the home directory';
-    return isWritable(parent) ? undefined : 'the directory is not writable';
+    return allows(parent, fs.constants.W_OK) ? undefined : 'the directory is not writable';
   }
 
   /** Moves a downloaded file to `target`, whose path below the root is `path`. */
@@ -217,6 +239,7 @@ export class LocalDirectory {
       top = `${first}-${number}`;
     const keptAt = `${top}/${path}`;
     await this.#duplicate(place, top, path, found);
+    this.#hasKept = true;
     if (first.startsWith(this.#replaced)) this.#kept.add(keptAt);
     return { keptAt };
   }
@@ -372,9 +395,9 @@ function isFree(path: NativePath): boolean {
   }
 }
 
-function isWritable(directory: NativePath): boolean {
+function allows(directory: NativePath, access: number): boolean {
   try {
-    fs.accessSync(directory, fs.constants.W_OK);
+    fs.accessSync(directory, access);
     return true;
   } catch {
     return false;
