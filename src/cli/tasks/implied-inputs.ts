@@ -95,11 +95,16 @@ export function appendedPaths(commands: readonly SimpleCommand[]): Words {
     .flatMap((path) => innerPath(path) ?? []);
 }
 
-/** Returns the text of a local script, or nothing for a binary or a large file. */
+/** Returns the text of a local script, or nothing for a binary, large or unreadable file. */
 export function scriptTextOf(path: string): string {
   if ((statOf(path)?.size ?? Infinity) > scriptBytesMax) return '';
-  const text = readFileSync(path, 'latin1');
-  return text.includes('\0') ? '' : Buffer.from(text, 'latin1').toString();
+  try {
+    const bytes = readFileSync(path);
+    return bytes.includes(0) ? '' : bytes.toString();
+  } catch {
+    // The upload reports the error.
+    return '';
+  }
 }
 
 /** Escapes a local path as in byte-names.ts. On Windows, a backslash is not part of a name. */

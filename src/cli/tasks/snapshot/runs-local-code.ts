@@ -1,14 +1,26 @@
 /** Recognises a command that runs the user's own code, which can read any file of its directory. */
 import { posix } from 'node:path';
 import { importsOf } from '../hints/missing-packages.ts';
-import { beforeMove, innerPath, isFile, localPrograms, statOf } from '../implied-inputs.ts';
+import {
+  beforeMove,
+  innerPath,
+  isFile,
+  localPrograms,
+  scriptTextOf,
+  statOf,
+} from '../implied-inputs.ts';
 import type { SimpleCommand } from '../shell-commands.ts';
+import { pathWordsOf } from './named-files.ts';
 
 export const codeFile =
-  /\.(py|ipynb|r|[rq]md|sh|bash|[cm]?js|tsx|jl|pl|rb|m|lua|php|tcl|gpi?|gnuplot|smk|nf|mk|tex|typ|c|cc|cpp|cu|f90|go|rs|java)$/i;
+  /\.(py|ipynb|r|[rq]md|sh|bash|[cm]?js|tsx|jl|pl|rb|m|lua|php|tcl|gpi?|gnuplot|smk|nf|mk|tex|typ|c|cc|cpp|cu|f90|go|rs|java|sql|jq|xslt?|s[ac]ss)$/i;
 /** These programs treat a file of code like any other. */
 const handlesFiles =
   /^(cat|head|tail|wc|grep|sed|awk|sort|diff|cmp|cp|mv|rm|ln|ls|stat|file|touch|chmod|test|\[\[?|echo|printf|tee|tar|zip|gzip|xz|zstd|\w+sum)$/;
+
+/** These bound the time that a command without a project spends on finding that out. */
+const examinedFilesMax = 5;
+const examinedWordsMax = 200;
 
 const readsDirectory = /^(ls|find|du|tree|tar|zip|grep|rg|pip3?)$/;
 
@@ -41,16 +53,39 @@ export function runsLocalCode(commands: readonly SimpleCommand[]): boolean {
   return commands.slice(before.length + 1).some((it) => isLocalCode(it, directory));
 }
 
+/** Whether one of these files has the path of another, as a document, a playlist or a manifest does. */
+function refersToOthers(named: readonly string[], directory: string): boolean {
+  const isOther = (path: string | undefined) =>
+    path !== undefined && !named.includes(path) && isFile(path);
+  return named
+    .values()
+    .filter(isFile)
+    .take(examinedFilesMax)
+    .some((file) => {
+      const words = scriptTextOf(file)
+        .matchAll(/[\p{L}\p{N}_./-]+/gu)
+        .map(([word]) => word);
+      return words
+        .filter((word) => /[./]\p{L}/u.test(word))
+        .take(examinedWordsMax)
+        .some((word) =>
+          [directory, posix.dirname(file)].some((top) => isOther(innerPath(posix.join(top, word)))),
+        );
+    });
+}
+
 function isLocalCode({ words }: SimpleCommand, directory: string): boolean {
   const [first = '', ...args] = words;
   const program = posix.basename(first);
   // To other programs, `.` is a destination or an expression.
   if (readsDirectory.test(program) && args.some((it) => /^\.\/?$/.test(it)))
     return directory === '.';
-  if (handlesFiles.test(program) || args.join() === '--version') return false;
+  const checksSums = program.endsWith('sum') && args.some((it) => /^(-c|--check)$/.test(it));
+  if ((handlesFiles.test(program) && !checksSums) || args.join() === '--version') return false;
   const local = (path: string) => innerPath(path) && posix.join(directory, path);
   const isCode = (word: string) => codeFile.test(word) && isFile(local(word) ?? '');
-  if (words.some(isCode)) return true;
+  const named = pathWordsOf([{ words, redirections: [] }]).flatMap(({ text }) => local(text) ?? []);
+  if (words.some(isCode) || refersToOthers(named, directory)) return true;
   const modules = /^python[\d.]*$/.test(program)
     ? importsOf(`${args.join('\n')}\n ${args.join(' ')}`)
     : [];

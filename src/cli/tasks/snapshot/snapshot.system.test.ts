@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { musterCommand } from '../../../../tests/support/muster-program.ts';
 import { until } from '../../../../tests/support/until.ts';
-import { type Tree, withNode } from '../../../client/delivery/testing.ts';
+import { readTree, type Tree, withNode } from '../../../client/delivery/testing.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { cliEnvironment, runCli } from '../../testing.ts';
@@ -28,6 +28,16 @@ const sent: Readonly<Record<string, readonly [before: Tree, command: string, sen
   'a star in quotes or in a sum is no pattern': [files, ': "*" $((2 * 3))', ''],
   'a named directory is sent whole': [files, 'test -d data', 'data x.csv'],
   'a directory that receives a file only exists': [files, ': >data/new; rm data/new', 'data'],
+  'a document that refers to a file gets its directory': [
+    { 'paper.md': '![](img/a.png)', 'img/a.png': '' },
+    'od paper.md >/dev/null',
+    'a.png img paper.md',
+  ],
+  'a list of paths is only text to a program that copies or counts it': [
+    { list: 'a.pdf', 'a.pdf': '' },
+    'wc list >/dev/null',
+    'list',
+  ],
   'a script gets its directory, without secrets and environments': [
     { 's.sh': '', '.rc': '', '.env': 'A=1', '.venv/x': '', 'target/CACHEDIR.TAG': '', 'd/x': '' },
     'sh s.sh',
@@ -58,6 +68,42 @@ test('an item gets the project and its own files, but not those of other items',
   const { stdout, stderr } = await succeed(directory, ...args);
   assert.equal(stdout, 'a.mkv a.srt s.sh settings\nb.mkv s.sh settings\n');
   assert.match(stderr, /not sending other files of the items’ kind: c\.mkv/);
+});
+
+test('--reuse runs an item again when a file that it names, or a side file, appears', async () => {
+  const directory = project({ 'a.shp': '', 'b.shp': '', 'c.shp': '' });
+  const script = 'cat {} {.}.txt >{.}.out 2>&1; echo {}';
+  const args = ['map', '--reuse', script, ':::', 'a.shp', 'b.shp', 'c.shp'];
+  await succeed(directory, ...args);
+  assert.match((await succeed(directory, ...args)).stderr, /3 of 3 items are up to date/);
+  for (const name of ['a.txt', 'b.shx']) fs.writeFileSync(join(directory, name), '');
+  assert.match((await succeed(directory, ...args)).stderr, /1 of 3 items is up to date/);
+});
+
+test('the items of a long batch each get a small project as it was sent', async () => {
+  const directory = project({ 's.sh': '', 'lib/a': 'a\n', 'lib/b': 'b\n', gone: '', notes: '' });
+  const script = `cat lib/a >$1.out; test -e gone || echo missing
+    case $1 in 30) echo changed >>lib/b ;; 40) mv gone moved ;; 50) cat notes ;; esac`;
+  fs.writeFileSync(join(directory, 's.sh'), script);
+  const items = Array.from({ length: 60 }, (_, at) => String(at));
+  const args = ['map', '--reuse', '-j1', 'sh s.sh {}', ':::', ...items];
+  assert.equal((await succeed(directory, ...args)).stdout, '');
+  assert.deepEqual(readTree(directory), {
+    ...Object.fromEntries(items.map((it) => [`${it}.out`, 'a\n'])),
+    's.sh': script,
+    'lib/a': 'a\n',
+    'lib/b': 'b\nchanged\n',
+    moved: '',
+    notes: '',
+  });
+});
+
+test('a command that replaces a file gives the size of a large .muster/replaced', async () => {
+  const directory = project({ a: '1', '.muster/replaced/earlier/video': '' });
+  const append = () => succeed(directory, 'run', 'sh', '-c', 'echo 2 >>a');
+  assert.doesNotMatch((await append()).stderr, /holds at least/);
+  fs.truncateSync(join(directory, '.muster/replaced/earlier/video'), 3 * 2 ** 30);
+  assert.match((await append()).stderr, /\.muster\/replaced holds at least 3(\.0+)? GiB/);
 });
 
 test('a project above the budget, or in the home directory, needs a decision', async () => {
