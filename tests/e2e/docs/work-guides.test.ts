@@ -30,8 +30,8 @@ describe('the guides to running work', () => {
     const cwd = await bed.sharedDirectory('debugging');
     writeTree(cwd, { 'train.py': train, 'server.py': 'exit("DATABASE_URL is not set")' });
     for (const line of [
-      'run --name train --memory 128m --input train.py -- python3 train.py',
-      'deploy web --input server.py -- python3 server.py',
+      'run --name train --memory 128m -- python3 train.py',
+      'deploy web -- python3 server.py',
     ])
       assert.notEqual((await desktop.muster(line.split(' '), { cwd })).exitCode, 0, line);
     await followGuide(desktop.machine, 'debugging', { home: desktop.home, cwd });
