@@ -1,4 +1,4 @@
-/** Tests that no way of reading an input follows a link out of the directory, however late the link appears. */
+/** Tests that no way of reading an input follows a link out of the directory, even a new link. */
 import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -76,7 +76,7 @@ export class EarlierResults {
 
   /**
    * Returns whether an item is up to date. It needs no promise if the metadata of its files shows that.
-   * @param inputs The paths of the local files that the item would get now, unless they are the recorded ones.
+   * @param inputs The paths of the local files that the item would get now, unless these are recorded.
    */
   isCurrent(
     plan: Omit<BatchPlan, 'inputs'>,

@@ -1,4 +1,4 @@
-/** Uploads the items that are submitted with their job array, and decides whether a detached batch can fit. */
+/** Uploads the items that are submitted with their job array, and checks that a detached batch fits. */
 import { hashFile } from '../../../client/files.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { aheadBytesOf } from '../../../core/tasks/arrays/model/awaited-items.ts';

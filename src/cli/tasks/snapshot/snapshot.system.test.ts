@@ -80,23 +80,27 @@ test('--reuse runs an item again when a file that it names, or a side file, appe
   assert.match((await succeed(directory, ...args)).stderr, /1 of 3 items is up to date/);
 });
 
-test('the items of a long batch each get a small project as it was sent', async () => {
-  const directory = project({ 's.sh': '', 'lib/a': 'a\n', 'lib/b': 'b\n', gone: '', notes: '' });
-  const script = `cat lib/a >$1.out; test -e gone || echo missing
+// A project with a link cannot travel with a bundle.
+for (const link of [undefined, 'latest'])
+  test(`each item of a long batch gets a small project ${link ? 'with a link ' : ''}as it was sent`, async () => {
+    const directory = project({ 's.sh': '', 'lib/a': 'a\n', 'lib/b': 'b\n', gone: '', notes: '' });
+    const script = `cat lib/a >$1.out; test -e gone || echo missing
     case $1 in 30) echo changed >>lib/b ;; 40) mv gone moved ;; 50) cat notes ;; esac`;
-  fs.writeFileSync(join(directory, 's.sh'), script);
-  const items = Array.from({ length: 60 }, (_, at) => String(at));
-  const args = ['map', '--reuse', '-j1', 'sh s.sh {}', ':::', ...items];
-  assert.equal((await succeed(directory, ...args)).stdout, '');
-  assert.deepEqual(readTree(directory), {
-    ...Object.fromEntries(items.map((it) => [`${it}.out`, 'a\n'])),
-    's.sh': script,
-    'lib/a': 'a\n',
-    'lib/b': 'b\nchanged\n',
-    moved: '',
-    notes: '',
+    fs.writeFileSync(join(directory, 's.sh'), script);
+    if (link) fs.symlinkSync('notes', join(directory, link));
+    const items = Array.from({ length: 60 }, (_, at) => String(at));
+    const args = ['map', '--reuse', '-j1', 'sh s.sh {}', ':::', ...items];
+    assert.equal((await succeed(directory, ...args)).stdout, '');
+    assert.deepEqual(readTree(directory), {
+      ...Object.fromEntries(items.map((it) => [`${it}.out`, 'a\n'])),
+      's.sh': script,
+      'lib/a': 'a\n',
+      'lib/b': 'b\nchanged\n',
+      moved: '',
+      notes: '',
+      ...(link && { [link]: '-> notes' }),
+    });
   });
-});
 
 test('a command that replaces a file gives the size of a large .muster/replaced', async () => {
   const directory = project({ a: '1', '.muster/replaced/earlier/video': '' });

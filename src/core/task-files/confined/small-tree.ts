@@ -9,18 +9,18 @@ import { bytePath, walk } from './trees.ts';
 export async function readSmallTree(root: string): Promise<readonly SmallFile[]> {
   const files: SmallFile[] = [];
   let freeBytes: number = taskLimits.smallFilesBytesMax;
-  let fits = true;
+  let seenCount = 0;
   await walk(root, ({ path: bytes, stats }) => {
     const path = Buffer.from(bytes, 'latin1').toString();
     if (stats.isFile()) freeBytes -= stats.size;
     // New files in a hidden directory count as results only after a comparison with the tree.
     const isPlain = stats.isFile() || (stats.isDirectory() && !path.startsWith('.'));
-    fits &&=
-      isPlain && isPlainPath(path) && freeBytes >= 0 && files.length < taskLimits.smallFilesMax;
-    if (!fits) return false;
+    const isSmall = freeBytes >= 0 && seenCount < taskLimits.smallFilesMax;
+    const hasOmitted = files.length < seenCount++;
+    if (hasOmitted || !isPlain || !isSmall || !isPlainPath(path)) return false;
     const content = stats.isFile() && { base64: fs.readFileSync(bytePath(root, bytes), 'base64') };
     files.push({ path, mode: stats.mode & 0o777, modifiedAt: wholeMs(stats.mtimeMs), ...content });
     return true;
   });
-  return fits ? files : [];
+  return files.length === seenCount ? files : [];
 }

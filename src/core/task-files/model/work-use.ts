@@ -4,7 +4,6 @@ import type { Assignment } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { withoutPackageInputs } from '../../../domain/tasks/packages.ts';
 import type { TaskSpec, TreeEntry } from '../../../domain/tasks/spec.ts';
-import { keepsState } from '../../../domain/tasks/storage-spec.ts';
 import { isPlainPath } from '../../../execution/model/small-files.ts';
 
 /** Whether the node puts files into the working directory before the launch, other than volume seeds. */
@@ -48,14 +47,13 @@ export function filesTravelWithBundle({ bundle, spec, ownInputs = 0 }: Assignmen
   );
 }
 
-/** Whether the synced directory, if there is one, seems small and needs no new modification times. */
+/** Whether the synced directory, if there is one, seems small. The inputs hook examines its files. */
 function mayHaveSmallTree(spec: TaskSpec): boolean {
   if (spec.sync === undefined) return true;
   const { archives, times, files = Infinity } = spec.sync;
   const archivedBytes = archives.reduce((sum, archive) => sum + archive.size_bytes, 0);
   return (
     times !== undefined &&
-    !keepsState(spec) &&
     files < taskLimits.smallFilesMax &&
     archivedBytes <= 2 * taskLimits.smallFilesBytesMax
   );

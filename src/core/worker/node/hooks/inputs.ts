@@ -49,7 +49,7 @@ export function inputsHook(
       const travels =
         isolationLevel === 'sandbox' &&
         filesTravelWithBundle(assignment) &&
-        (keepsTimes || totalBytes(inputs) <= taskLimits.smallFilesBytesMax);
+        (keepsTimes || (!syncTree && totalBytes(inputs) <= taskLimits.smallFilesBytesMax));
       const project = travels && syncTree ? await readProject(assignment, syncTree, inputs) : [];
       if (travels && project && inputs.length + project.length > 0) {
         const readAll = () => unlessAborted(abort, smallInputsOf(deps.files, inputs));
