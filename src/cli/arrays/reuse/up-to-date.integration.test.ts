@@ -51,10 +51,8 @@ for (const [change, isUpToDate, make] of cases)
     };
     await new BatchRecord('.').append([entry]);
     const { inputs = ['in'], recipe = plan.recipe } = make() ?? {};
-    const found = await new EarlierResults('.', recipe).find(
-      { ...plan, recipe },
-      item,
-      () => inputs,
-    );
-    assert.equal(found !== undefined, isUpToDate);
+    const earlier = new EarlierResults('.', recipe);
+    const found = earlier.entryOf({ ...plan, recipe }, item);
+    const isCurrent = found && (await earlier.isCurrent({ ...plan, recipe }, found, inputs));
+    assert.equal(isCurrent ?? false, isUpToDate);
   });
