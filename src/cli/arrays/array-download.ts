@@ -1,7 +1,6 @@
 /** Downloads the files of a job array's results. It continues after an item whose files are missing. */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { Readable } from 'node:stream';
 import type { Delivered } from '../../client/delivery/delivery.ts';
 import { hashIn } from '../../client/delivery/file-states.ts';
 import { untrustedChangesError } from '../../client/delivery/retained-files.ts';
@@ -245,15 +244,11 @@ export class ArrayDownload {
     const { task } = result;
     const selection = this.#selectionOf(result);
     const appended = task.outputs.length > 0 ? appendedPaths(commandsOf(task.command)) : [];
-    const read = async (path: string) => {
-      const content = await this.#batches?.take(task.id, path);
-      return content ? Readable.from([content]) : await this.#downloads.open(task, path);
-    };
     const delivered = await this.#downloads
       .outputs(task, {
         ...place,
         selection,
-        read,
+        batches: this.#batches,
         appended,
         values: result.values,
         isShared: this.#options.isShared,

@@ -10,6 +10,7 @@ import type {
 } from '../../client/delivery/delivery.ts';
 import type { SavedFile } from '../../client/files.ts';
 import type { Download, MusterClient } from '../../client/muster-client.ts';
+import type { ResultBatches } from '../../client/result-batches.ts';
 import { handoverBytesMin } from '../../core/task-files/model/handover.ts';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
 import { hasChangesOnNode } from '../../domain/tasks/results.ts';
@@ -58,7 +59,10 @@ async function makeDirectory(directory: string): Promise<void> {
 }
 
 /** With `signal`, the caller handles Ctrl-C itself. */
-type Options = Omit<DeliveryOptions, 'read' | 'onBytes'> & Partial<Pick<DeliveryOptions, 'read'>>;
+type Options = Omit<DeliveryOptions, 'read' | 'onBytes'> & {
+  /** The batches of several tasks. Default: those of the one task. */
+  readonly batches?: ResultBatches | undefined;
+};
 
 const nothing: Delivered = {
   files: [],
@@ -97,7 +101,7 @@ export class Downloads {
   }
 
   /** Requests the content of a stored output. A controller on this machine may pass the open file. */
-  open({ id, outputs }: TaskView, path: string): Promise<Download> {
+  #open({ id, outputs }: TaskView, path: string): Promise<Download> {
     const isLarge = outputs.some((it) => it.path === path && it.size_bytes >= handoverBytesMin);
     return this.#client.readOutput(id, path, isLarge ? this.#cli.openHandover : undefined);
   }
@@ -110,18 +114,21 @@ export class Downloads {
     const hasLayout = Boolean(metadata.directories ?? metadata.links ?? metadata.originals);
     if (outputs.length === 0 && !hasLayout && !hasChangesOnNode(task)) return nothing;
     const { expectedOutputs } = await import('../../client/delivery/selection.ts');
-    const { ReadAhead } = await import('../../client/read-ahead.ts');
-    using ahead = new ReadAhead(
-      (options.read ? [] : expectedOutputs(task, options.selection)).map((file) => ({
-        key: file.path,
-        sizeBytes: file.size_bytes,
-        open: () => this.open(task, file.path),
-      })),
-    );
-    const read = async (path: string) => (await ahead.take(path)) ?? (await this.open(task, path));
+    const { ResultBatches } = await import('../../client/result-batches.ts');
+    const { Readable } = await import('node:stream');
+    const batches =
+      options.batches ??
+      new ResultBatches(
+        this.#client,
+        expectedOutputs(task, options.selection).map((file) => ({ ...file, taskId: task.id })),
+      );
+    const read = async (path: string) => {
+      const content = await batches.take(task.id, path);
+      return content ? Readable.from([content]) : await this.#open(task, path);
+    };
     const readRetained = () => this.#openRetained(task.id);
     const delivered = await this.#transfer(outputs, options.signal, (delivery, progress) =>
-      delivery.saveTask(task, { read, readRetained, ...options, ...progress }),
+      delivery.saveTask(task, { ...options, read, readRetained, ...progress }),
     ).catch(this.#withFetchHint);
     this.#note(delivered.withheld);
     return delivered;
