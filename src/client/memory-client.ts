@@ -1,6 +1,6 @@
 /** A client for the binary remote memory protocol, over one TLS connection to a node. */
 import { once } from 'node:events';
-import { connect, type TLSSocket } from 'node:tls';
+import { connect, type PeerCertificate, type TLSSocket } from 'node:tls';
 import type { MemoryAccessView } from '../apps/memory/api.ts';
 import {
   commands,
@@ -96,16 +96,18 @@ export class MemoryClient {
   ): Promise<MemoryClient> {
     const { host, port, node_id: nodeId, ca_pem: ca, ticket, certificate_sha256: pin } = access;
     const target = `${access.node} (${host}:${port})`;
+    const isNode = (certificate: PeerCertificate) => {
+      const peer = readPeerCertificate(certificate, ['memory']);
+      return peer.ok && peer.value.nodeId === nodeId;
+    };
     const socket = connect({
       host,
       port,
       ca,
       rejectUnauthorized: pin === undefined,
       // Identify the node by ID rather than host name, because addresses change.
-      checkServerIdentity: (_, certificate) => {
-        const peer = readPeerCertificate(certificate, ['memory']);
-        return peer.ok && peer.value.nodeId === nodeId ? undefined : new Error('node ID mismatch');
-      },
+      checkServerIdentity: (_, certificate) =>
+        isNode(certificate) ? undefined : new Error('node ID mismatch'),
     });
     try {
       await once(socket, 'secureConnect', {
@@ -115,7 +117,9 @@ export class MemoryClient {
       socket.destroy();
       throw networkFailure(error, target);
     }
-    if (pin !== undefined && certificateSha256(socket) !== pin) {
+    // The CA still vouches for a node that has renewed its certificate since the pin was taken.
+    const isCertified = socket.authorized && isNode(socket.getPeerCertificate());
+    if (pin !== undefined && !isCertified && certificateSha256(socket) !== pin) {
       socket.destroy();
       throw new MusterError(
         'UNAUTHENTICATED',

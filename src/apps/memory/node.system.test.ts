@@ -93,7 +93,7 @@ async function testHome(context: TestContext, { isOnDemand = false } = {}) {
       await memory.start();
       return memory;
     },
-    client: (memory: NodeMemory, ticket = memory.ticketFor('user:anna')) =>
+    client: (memory: NodeMemory, ticket = memory.ticketFor('user:anna'), overrides = {}) =>
       MemoryClient.open({
         node: 'here',
         node_id: nodeId,
@@ -101,6 +101,7 @@ async function testHome(context: TestContext, { isOnDemand = false } = {}) {
         port: memory.port,
         ca_pem: caPem,
         ticket,
+        ...overrides,
       }),
   };
 }
@@ -122,6 +123,17 @@ async function roundTrip(socket: Socket, frame: Uint8Array) {
   // A socket without an encoding emits Buffers.
   return readHeader(viewOf(response as Buffer), 0);
 }
+
+test('an outdated pin is forgiven only if the CA certifies the expected node', async (context) => {
+  const home = await testHome(context);
+  const memory = await home.daemon();
+  const open = (overrides: object) =>
+    home.client(memory, undefined, { certificate_sha256: '0'.repeat(64), ...overrides });
+  (await open({})).close();
+  const { caPem: otherCa } = await testCertificates();
+  for (const wrong of [{ node_id: 'f'.repeat(32) }, { ca_pem: otherCa }])
+    await assert.rejects(open(wrong), { code: 'UNAUTHENTICATED' });
+});
 
 test('the memory process starts with the first clients, and serves all of them', async (context) => {
   const home = await testHome(context, { isOnDemand: true });

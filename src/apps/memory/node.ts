@@ -321,6 +321,8 @@ export class NodeMemory {
       // need it immediately.
       this.#use = { ...this.#use, lentBytes };
       this.#current = memory;
+      // They may have changed while the process was starting.
+      this.credentialsChanged();
       this.#deps.changed();
     } catch (error) {
       const { message, details = '' } = toMusterError(error);
