@@ -139,10 +139,12 @@ export class ShareRun {
       kind: 'implied' as const,
     }));
     assertInside(sources);
-    this.#own.load('');
+    // `#own` must read its lists only after the job arrays of earlier attempts have added to them.
+    const known = new OwnResults(this.#spec, this.#options.outputDir);
+    known.load('');
     // The batch's own results are not inputs of every item, however many of them a named directory has.
     const others = localFilesOf(sources.filter(({ isDirectory }) => isDirectory)).filter(
-      (it) => !this.#own.has(it),
+      (it) => !known.has(it),
     );
     const isListed = others.length <= taskLimits.filesPerTaskMax / 2;
     const { output_changes: _changes, ...spec } = itemSpecOf(this.#spec);
