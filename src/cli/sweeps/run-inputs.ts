@@ -30,7 +30,7 @@ type Archives = NonNullable<Spec['sync']>;
 
 const textOfBytes = (latin1: string): string => textOfName(Buffer.from(latin1, 'latin1'));
 
-/** Yields each path once, with the file that the task has got there. Rejects with NOT_FOUND once they have expired. */
+/** Yields each path once, with the task's file at that path. Rejects with NOT_FOUND after their expiry. */
 export async function* inputsOf(
   client: MusterClient,
   { id, spec }: TaskView,

@@ -1,4 +1,4 @@
-/** Tests on a real node what the owner of an earlier sweep asks: which run won, its code, and one more run. */
+/** Tests on a real node what the owner of a sweep asks later: which run won, its code, and a rerun. */
 import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, readFile, rm, stat, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

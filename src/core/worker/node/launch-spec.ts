@@ -72,7 +72,11 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
   const network = isSandboxed(isolationLevel) ? request.network : 'host';
   const proxy = network === 'none' ? {} : await deps.proxyEnv?.(assignment, network === 'host');
   const unsealed = secrets && { ...assignment, spec: withSecretCommand(spec, secrets) };
-  const launch = processSpecOf(deps, unsealed ? { ...request, assignment: unsealed } : request, image);
+  const launch = processSpecOf(
+    deps,
+    unsealed ? { ...request, assignment: unsealed } : request,
+    image,
+  );
   return {
     ...launch,
     env: {

@@ -34,7 +34,7 @@ function compare(a: Key, b: Key): number {
   return typeof b === 'number' ? 1 : collator.compare(a, b);
 }
 
-/** @param sort Names of columns, separated by commas. A leading `-` means descending. Empty cells come last. */
+/** @param sort Comma-separated names of columns. A leading `-` means descending. Empty cells come last. */
 export function sorted(
   runs: readonly Run[],
   columns: readonly Column[],
