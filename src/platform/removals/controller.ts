@@ -4,6 +4,7 @@
  */
 
 import { assertLossWasShown, lossIdFor } from '../../domain/changes/loss-id.ts';
+import { counted } from '../../lib/counted-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { AuditedCommit } from '../store/controller/collection.ts';
 import type { DependantView, LossAcceptance, RemovalView } from './model.ts';
@@ -113,7 +114,11 @@ export class Removals {
       const owners = [...found].flatMap(([{ name }, own]) =>
         lossesOf(own).length > 0 ? name : [],
       );
-      throw new MusterError('CONFLICT', `${owners.join(', ')} has data that exists nowhere else`, {
+      const subject =
+        owners.length === 1
+          ? `${owners[0]} has`
+          : `${owners[0]} and ${counted(owners.length - 1, 'other')} have`;
+      throw new MusterError('CONFLICT', `${subject} data that exists nowhere else`, {
         reason: { code: 'unconfirmed_loss' },
         details: descriptionsOf(listed(all, 'loses')).join('\n  '),
         suggestion: 'save that data first, or repeat the removal with --accept-loss',
