@@ -104,7 +104,8 @@ def download(
     if omitted := task.get("output_metadata", {}).get("omitted"):
         warnings.warn(f"omitted from the outputs of task {task['id']}: {omitted}", stacklevel=3)
     is_on_node = task.get("only_on_node", {}).get("files", False)
-    lacks_changes = is_on_node and "problem" in task.get("changed_files", {}) and not all(map(_names_files, patterns))
+    is_unstored = "problem" in task.get("changed_files", {})
+    lacks_changes = is_on_node and is_unstored and not all(map(_names_files, patterns))
     takes_retained = is_on_node and (takes_all or (lacks_changes and not task.get("is_untrusted")))
     delivery = _Delivery(task, patterns, directory, takes_retained)
     entries = _outputs(api, task, delivery.is_wanted, directory)
@@ -112,7 +113,7 @@ def download(
         stored = {unescape(it["path"]) for it in task["outputs"]}
         results = (it for it in _retained(api, task, directory) if delivery.is_result(it.path))
         entries = itertools.chain(entries, (it for it in results if it.path not in stored))
-    saved = delivery.save(entries)
+    saved = delivery.save(entries, is_complete=takes_retained or not is_unstored)
     _confirm(api, task["id"], delivery.whole_outputs(), has_retained=takes_retained and not delivery.failures)
     if lacks_changes and not takes_retained:
         message = "the files of a task on an untrusted node were not saved"
@@ -156,7 +157,7 @@ class _Delivery:
     def whole_outputs(self) -> list[int]:
         return sorted(at for at in self._seen - self._partial if at is not None)
 
-    def save(self, entries: Iterator[_Entry]) -> list[Path]:
+    def save(self, entries: Iterator[_Entry], *, is_complete: bool) -> list[Path]:
         local = self.local
         saved: list[Path] = []
         links: list[tuple[str, str]] = []
@@ -179,7 +180,7 @@ class _Delivery:
         for path, link in links:
             self._save_link(path, link)
         # A removal may be half of a rename.
-        if not self.failures:
+        if is_complete and not self.failures:
             self._remove("removed")
         for target, time_ms in directories:
             # A directory that already existed may belong to another user.

@@ -305,15 +305,18 @@ test('a command without results leaves nothing in the directory', async () => {
 });
 
 test('changes that are too many to store arrive from the node, and then count as fetched', async () => {
-  const script = 'echo new >sent; echo 1 >.cache; mkdir d; cd d; seq 10001 | xargs touch';
+  const script =
+    'echo new >sent; mv before after; echo 1 >.cache; mkdir d; cd d; seq 10001 | xargs touch';
   for (const [name, deliver] of Object.entries(interfaces).filter(([it]) => it !== 'fetch')) {
-    const directory = project({ sent: 'old' });
-    const flags = `--input sent --name many-${name.toLowerCase()}`;
+    const directory = project({ sent: 'old', before: 'moved' });
+    const flags = `--input sent --input before --name many-${name.toLowerCase()}`;
     const { code, stderr } = await deliver({ before: {}, after: {}, flags, script }, directory, {});
     assert.equal(code, 0, `${name}: ${stderr}`);
     assert.equal(fs.readdirSync(join(directory, 'd')).length, 10_001, name);
     assert.equal(fs.readFileSync(join(directory, 'sent'), 'utf8'), 'new\n', name);
-    assert.ok(!fs.existsSync(join(directory, '.cache')), name);
+    assert.equal(fs.readFileSync(join(directory, 'after'), 'utf8'), 'moved', name);
+    for (const absent of ['.cache', 'before'])
+      assert.ok(!fs.existsSync(join(directory, absent)), `${name}: ${absent}`);
     await succeed(directory, 'rm', '--yes', `many-${name.toLowerCase()}`);
   }
 });

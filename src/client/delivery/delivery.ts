@@ -170,10 +170,12 @@ export class Delivery {
       position === undefined ? unchanged.has(path) : isMarked(position),
     );
     const isMissing = delivered.missing.length > 0;
-    if (hasChangesOnNode(task) && options.selection.takesChanges)
-      await this.#saveChangesOnNode(task, options, transfer);
+    const takesFromNode = hasChangesOnNode(task) && options.selection.takesChanges;
+    if (takesFromNode) await this.#saveChangesOnNode(task, options, transfer);
     // A removal may be half of a rename.
-    if (!isMissing && !delivered.withheld.some(({ isFailure }) => isFailure))
+    const hasArrived =
+      delivered.missing.length === 0 && (takesFromNode || !task.changed_files?.problem);
+    if (hasArrived && !delivered.withheld.some(({ isFailure }) => isFailure))
       await this.#remove('removed', transfer);
     const positions = outputs.flatMap(({ sha256 }, at) => (whole.has(sha256) ? at : []));
     if (positions.length > 0 || isMissing)

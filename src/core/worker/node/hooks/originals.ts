@@ -28,7 +28,8 @@ export function originalsHook({ workFiles, nodeName }: Deps): AttemptHook {
       const { outcome, isSuccess } = report;
       const { output_metadata: metadata } = outcome;
       // A removal may be half of a rename, so it counts only together with all other changes.
-      const mayRemove = isSuccess && !outcome.lacks_outputs && !outcome.changed_files?.problem;
+      const isKept = !outcome.changed_files?.problem || hasChangesOnNode(outcome);
+      const mayRemove = isSuccess && !outcome.lacks_outputs && isKept;
       const hasChanges = metadata !== undefined || hasChangesOnNode(outcome);
       if (!hasChanges && !mayRemove) return report;
       const withOriginals = (originals: string): AttemptReport => {
