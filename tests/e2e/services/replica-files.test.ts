@@ -1,6 +1,7 @@
 /** Tests that a service keeps the files that its replicas write, and which of them hold it on a node. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { writeTree } from '../../../src/core/tasks/testing.ts';
 import { until } from '../../support/until.ts';
 import { image } from '../support/compose-suite.ts';
 import { serviceRuntimes, testServiceLife } from '../support/service-life.ts';
@@ -81,6 +82,7 @@ describe('the files of a service’s replicas', () => {
 
   test('a directory of inputs that the service has renamed is data', async () => {
     const { main, project } = cluster();
+    writeTree(project, { 'lib/code': 'code' });
     const script = '[ -e renamed ] || mv lib renamed; exec sleep 900';
     for (const version of ['V=1', 'V=2']) {
       const flags = ['--sync', '--grace', '1s', '--env', version, '--', 'sh', '-c', script];
