@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
+import { until } from '../../tests/support/until.ts';
 import { writeBlobBatch } from '../domain/tasks/blob-batch.ts';
 import { ResultBatches } from './result-batches.ts';
 
@@ -35,7 +36,8 @@ test('small results share requests, of which one runs ahead', async () => {
   const batches = new ResultBatches(client, expected);
   assert.deepEqual(requests, []);
   await batches.take('t0');
-  assert.deepEqual(requests, [4, 3]);
+  assert.deepEqual(requests, [4]);
+  await until('the next batch is requested', () => requests.length === 2);
   for (const [at, content] of contents.entries())
     assert.ok((await batches.take(`t${at}`))?.equals(content));
   assert.deepEqual(requests, [4, 3, 3]);

@@ -10,14 +10,18 @@ export interface ExpectedResult {
   readonly size_bytes: number;
 }
 
-type Contents = Promise<ReadonlyMap<string, Buffer>>;
+interface BatchDownload {
+  /** By hash. Each settles when its blob arrives, or with undefined when the download ends without it. */
+  readonly blobs: ReadonlyMap<string, PromiseWithResolvers<Buffer | undefined>>;
+  readonly ended: Promise<void>;
+}
 
 export class ResultBatches {
   readonly #client: Pick<MusterClient, 'readBlobBatch'>;
   readonly #batches: readonly (readonly ExpectedResult[])[];
   readonly #places = new Map<string, { readonly at: number; readonly result: ExpectedResult }>();
   /** By position: the batch in use, and its neighbours. */
-  readonly #requested = new Map<number, Contents>();
+  readonly #requested = new Map<number, BatchDownload>();
 
   /** @param results Of at most 100 tasks, in the order in which they will be taken. */
   constructor(client: Pick<MusterClient, 'readBlobBatch'>, results: readonly ExpectedResult[]) {
@@ -40,25 +44,30 @@ export class ResultBatches {
     const { at, result } = place;
     for (const other of this.#requested.keys()) if (other < at - 1) this.#requested.delete(other);
     for (const wanted of [at, at + 1])
-      if (!this.#requested.has(wanted)) this.#requested.set(wanted, this.#download(wanted));
-    const content = (await this.#requested.get(at))?.get(result.sha256);
+      if (!this.#requested.has(wanted)) this.#requested.set(wanted, this.#request(wanted));
+    const content = await this.#requested.get(at)?.blobs.get(result.sha256)?.promise;
     // A node reported the size, and may have named another blob.
     return content?.length === result.size_bytes ? content : undefined;
   }
 
-  /** After a failure, it resolves with the blobs that have arrived. */
-  async #download(at: number): Contents {
-    const contents = new Map<string, Buffer>();
-    const batch = this.#batches[at];
-    if (batch === undefined) return contents;
-    const distinct = (key: 'sha256' | 'taskId') => [...new Set(batch.map((it) => it[key]))];
-    try {
-      const body = await this.#client.readBlobBatch(distinct('sha256'), distinct('taskId'));
-      for await (const { sha256, content } of readBlobBatch(body)) contents.set(sha256, content);
-      return contents;
-    } catch {
-      return contents;
-    }
+  /** A batch waits for the one before it, so that the blobs that are needed first arrive first. */
+  #request(at: number): BatchDownload {
+    const batch = this.#batches[at] ?? [];
+    const blobs = new Map(
+      batch.map(({ sha256 }) => [sha256, Promise.withResolvers<Buffer | undefined>()]),
+    );
+    const download = async () => {
+      await this.#requested.get(at - 1)?.ended;
+      if (batch.length === 0) return;
+      const tasks = new Set(batch.map(({ taskId }) => taskId));
+      const body = await this.#client.readBlobBatch([...blobs.keys()], [...tasks]);
+      for await (const { sha256, content } of readBlobBatch(body))
+        blobs.get(sha256)?.resolve(content);
+    };
+    const end = () => {
+      for (const { resolve } of blobs.values()) resolve(undefined);
+    };
+    return { blobs, ended: download().then(end, end) };
   }
 }
 

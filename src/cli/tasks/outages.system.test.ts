@@ -87,11 +87,7 @@ async function throughOutage(
   cwd: string,
   direction: Direction,
   args: readonly string[],
-  {
-    signal = 'SIGKILL',
-    isBuffered = false,
-    ...options
-  }: CliOptions & { signal?: NodeJS.Signals | undefined; isBuffered?: boolean } = {},
+  { signal = 'SIGKILL', ...options }: CliOptions & { signal?: NodeJS.Signals | undefined } = {},
 ) {
   const ownHome = await mkdtemp(join(directory, 'relay-'));
   const relay = await startRelay(nodeSocketPath(ownHome), direction, 1.5 * mebibyte);
@@ -108,7 +104,7 @@ async function throughOutage(
   try {
     await Promise.race([relay.stalled, ended.then(() => assert.fail(`no transfer: ${stderr}`))]);
     // Data that is still on its way is lost with the connection.
-    if (direction === 'down' && options.program === undefined && !isBuffered)
+    if (direction === 'down' && options.program === undefined)
       await until('the data has been saved', async () => (await sizeOfFiles(cwd)) >= mebibyte);
     await stopController(signal);
     relay.close();
@@ -154,7 +150,7 @@ for (const [kind, count, sizeBytes, flags, signal] of uploads)
 const downloads = [
   ['a large file', '6m', ['--output', 'data'], []],
   ['several files', '512k', ['--output', 'data'], []],
-  ['an archive of many files', '4k', ['--output', 'data'], []],
+  ['many small files', '4k', ['--output', 'data'], []],
   ['files that their node retains', '512k', ['--discard-changes'], ['--all']],
 ] as const;
 
@@ -164,14 +160,10 @@ for (const [kind, size, declared, flags] of downloads)
     const script = `mkdir data; head -c 6M /dev/urandom | split -d -a 4 -b ${size} - data/; cat data/* | sha256sum`;
     const id = await muster('run', '--detach', '--array', '1-1', ...declared, 'sh', '-c', script);
     await muster('tasks', 'wait', id);
-    // Files that are downloaded concurrently stay in memory until they are complete.
-    const isBuffered = kind === 'several files';
-    const { passedBytes } = await throughOutage(cwd, 'down', ['fetch', id, ...flags], {
-      isBuffered,
-    });
+    const { passedBytes } = await throughOutage(cwd, 'down', ['fetch', id, ...flags]);
     const hash = await hashOfFiles(join(cwd, 'data'));
     assert.equal(await muster('tasks', 'logs', id), `${hash}  -`);
-    // Starting again would take 7.5 MiB. An archive has headers, and a node does send its files again.
+    // Starting again would take 7.5 MiB. Small files have headers, and a node does send its files again.
     if (size !== '4k' && flags.length === 0)
       assert.ok(passedBytes < 7.25 * mebibyte, `${passedBytes} bytes were sent for 6 MiB`);
   });
