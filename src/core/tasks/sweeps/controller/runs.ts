@@ -2,6 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { figuresOf } from '../../../../domain/tasks/figures.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { TaskRecord } from '../../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import { elementId } from '../../../../lib/ids.ts';
@@ -31,7 +32,7 @@ interface Ended {
 }
 
 /** Tasks per query. A single record can take 1 MiB. */
-const pageSize = 200;
+const pageSize = taskLimits.pageSizeMax;
 const codeLength = 7;
 
 /** Identifies the files that all items get, and the image. Null if there are none. */
