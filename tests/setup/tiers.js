@@ -49,7 +49,7 @@ export const endToEndPaths = {
   scheduler: ['e2e/tasks/arrays', 'e2e/tasks/bundles', 'e2e/tasks/unequal-machines'],
   secrets: ['e2e/services/secrets'],
   services: ['e2e/services/services', 'e2e/services/replica-files'],
-  shares: ['e2e/shares/shares'],
+  shares: ['e2e/shares/shares', 'e2e/shares/batches'],
   sleep: ['e2e/nodes/sleep'],
   slurm: ['e2e/clients/slurm-commands'],
   'task-files': ['e2e/tasks/checkpoints', 'e2e/tasks/local-runs'],
@@ -57,7 +57,7 @@ export const endToEndPaths = {
   terminals: ['e2e/terminals/terminal', 'e2e/terminals/debugging'],
   volumes: ['e2e/volumes/volumes', 'e2e/volumes/volume-replication', 'e2e/volumes/replaced-disk'],
   web: ['browser/console', 'browser/services', 'browser/sweep'],
-  worker: ['e2e/tasks/checkpoints'],
+  worker: ['e2e/tasks/checkpoints', 'e2e/tasks/prefetch'],
 };
 
 /** @param {string} name */
