@@ -17,9 +17,10 @@ import {
   redirectHome,
   trackSharedDirectories,
 } from './setup/environment.js';
+import { flakyFiles } from './setup/flaky-files.js';
 import { filesOf } from './setup/jobs.js';
 import { ensurePackages, unmetNeeds } from './setup/prepare.js';
-import { flakyMax, report } from './setup/report.js';
+import { report } from './setup/report.js';
 import { stopAll } from './setup/run.js';
 import { runStages } from './setup/run-stages.js';
 import { selectStages, UsageError } from './setup/select.js';
@@ -42,9 +43,9 @@ or any part of a path.
   --no-install           do not install missing system packages
 
 npm test installs no system packages, reruns nothing, and counts a skipped test as a failure. Other
-failed files are rerun in isolation, and are reported as flaky if they then pass. More than ${flakyMax} flaky
-files fail the run, as does a file that cannot run. With CI=true, packages are installed without
-confirmation, and every skipped test is a failure.`;
+failed files are rerun in isolation, and are reported as flaky if they then pass. A flaky file fails the
+run unless tests/setup/flaky-files.js lists it. So does a file that cannot run. With CI=true, packages
+are installed without confirmation, and every skipped test is a failure.`;
 
 /**
  * Many jobs wait for timeouts, such as lease expiry, so one job per core leaves CPU time unused. Additional
@@ -114,7 +115,10 @@ async function main() {
     extraJobs: { max: Math.ceil(extraJobsPerCore * coreCount), mayStart: hasSpareCpu },
   });
   if (coverage) reportCoverage(coverage);
-  const { text, isGreen } = report(outcomes, flaky, { strict: process.env.CI === 'true' });
+  const { text, isGreen } = report(outcomes, flaky, {
+    strict: process.env.CI === 'true',
+    flakyFiles,
+  });
   console.log(`\n${text}`);
   if (isGreen && options.name !== undefined && outcomes.every(({ passed }) => passed === 0))
     throw new UsageError(

@@ -2,8 +2,6 @@
 
 /** @typedef {import('./jobs.js').Outcome} Outcome */
 
-/** Maximum number of flaky files (failed, then passed in isolation) in a successful run. */
-export const flakyMax = 3;
 const slowestMax = 10;
 
 /**
@@ -11,21 +9,21 @@ const slowestMax = 10;
  *
  * @param {readonly Outcome[]} outcomes the last outcome of every file and check
  * @param {readonly Outcome[]} flaky first outcomes of the files that failed, then passed in isolation
- * @param {{ strict: boolean }} options strict: skipped tests count as failures
+ * @param {{ strict: boolean, flakyFiles: Readonly<Record<string, string>> }} options with `strict`, skipped
+ *   tests count as failures; `flakyFiles` has the reason for each file that may be flaky
  * @returns {{ text: string, isGreen: boolean }} the last line is `N passed, N failed, N skipped`,
  *   followed by the number of files that did not run, if any
  */
-export function report(outcomes, flaky, { strict }) {
+export function report(outcomes, flaky, { strict, flakyFiles }) {
   const skips = outcomes.flatMap((outcome) =>
     outcome.skips.map((skip) => `${outcome.name}: ${skip}`),
   );
   const unrun = outcomes.flatMap(({ name, notRun }) => (notRun ? `${name}: ${notRun}` : []));
-  const isTooFlaky = flaky.length > flakyMax;
+  const listed = flaky.filter(({ name }) => name in flakyFiles);
+  const unlisted = flaky.filter(({ name }) => !(name in flakyFiles));
   const passed = sum(outcomes.map((outcome) => outcome.passed));
   const failed =
-    sum(outcomes.map((outcome) => outcome.failed)) +
-    (isTooFlaky ? flaky.length : 0) +
-    (strict ? skips.length : 0);
+    sum(outcomes.map((outcome) => outcome.failed)) + unlisted.length + (strict ? skips.length : 0);
   const slowest = outcomes
     .filter(({ files }) => files.length === 1)
     .sort((one, other) => other.seconds - one.seconds)
@@ -37,9 +35,10 @@ export function report(outcomes, flaky, { strict }) {
     ),
     list(`skipped${strict ? ' (CI=true: counts as failed)' : ''}`, skips),
     list(
-      `flaky (passed when rerun in isolation)${isTooFlaky ? `; more than ${flakyMax} fail the run` : ''}`,
-      flaky.map(describeFailure),
+      'flaky for a known reason',
+      listed.map((outcome) => `${describeFailure(outcome)} (${flakyFiles[outcome.name]})`),
     ),
+    list('flaky (passed when rerun in isolation; counts as failed)', unlisted.map(describeFailure)),
     list('files that did not run', unrun),
     list('failed', outcomes.filter((outcome) => outcome.failed > 0).map(describeFailure)),
     `${passed} passed, ${failed} failed, ${strict ? 0 : skips.length} skipped` +

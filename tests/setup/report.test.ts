@@ -1,9 +1,9 @@
 /** Tests the final report of a test run. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { flakyMax, report } from './report.js';
+import { report } from './report.js';
 
-const lenient = { strict: false };
+const lenient = { strict: false, flakyFiles: {} };
 
 function outcome(name: string, more: { failed?: number; skips?: string[]; seconds?: number } = {}) {
   const { failed = 0, skips = [], seconds = 1 } = more;
@@ -23,16 +23,15 @@ test('a failure is listed with its reason and fails the run', () => {
   assert.match(text, /failed:\n {2}a: a: the reason\n\n2 passed, 1 failed/);
 });
 
-test('flaky files are listed, and fail the run only above the limit', () => {
-  const names = Array.from({ length: flakyMax + 1 }, (_, index) => `file ${index}`);
-  const good = names.map((name) => outcome(name));
-  const bad = names.map((name) => outcome(name, { failed: 1 }));
-  const few = report(good, bad.slice(1), lenient);
-  assert.ok(few.isGreen);
-  assert.match(few.text, /flaky .*\n {2}file 1: a: the reason/);
-  const many = report(good, bad, lenient);
-  assert.ok(!many.isGreen);
-  assert.match(many.text, /, 4 failed, 0 skipped$/);
+test('a flaky file fails the run unless it is listed with its reason', () => {
+  const run = (flakyFiles: Record<string, string>) =>
+    report([outcome('one')], [outcome('one', { failed: 1 })], { ...lenient, flakyFiles });
+  const listed = run({ one: 'a bug in the emulator' });
+  assert.ok(listed.isGreen);
+  assert.match(listed.text, /flaky .*\n {2}one: a: the reason \(a bug in the emulator\)/);
+  const unlisted = run({ other: 'a bug in the emulator' });
+  assert.ok(!unlisted.isGreen);
+  assert.match(unlisted.text, /flaky .*\n {2}one: a: the reason\n\n2 passed, 1 failed, 0 skipped$/);
 });
 
 test('skipped tests are listed, and count as failures in strict mode', () => {
@@ -40,7 +39,7 @@ test('skipped tests are listed, and count as failures in strict mode', () => {
   const { text, isGreen } = report(skipped, [], lenient);
   assert.ok(isGreen);
   assert.match(text, /skipped:\n {2}a: b: no bubblewrap\n\n2 passed, 0 failed, 1 skipped$/);
-  const strict = report(skipped, [], { strict: true });
+  const strict = report(skipped, [], { ...lenient, strict: true });
   assert.ok(!strict.isGreen);
   assert.match(strict.text, /2 passed, 1 failed, 0 skipped$/);
 });
