@@ -13,6 +13,9 @@ export interface Mutation {
 }
 
 const dispatcher = 'src/core/scheduler/dispatcher.ts';
+const assignments = 'src/core/scheduler/assignments.ts';
+const reports = 'src/core/scheduler/node-reports.ts';
+const deadlines = 'src/core/scheduler/deadlines.ts';
 const tasks = 'src/core/scheduler/active-tasks.ts';
 const executor = 'src/core/worker/model/executor.ts';
 const contact = 'src/core/scheduler/node-contact.ts';
@@ -32,13 +35,13 @@ export const mutations: readonly Mutation[] = [
   // Fencing
   {
     name: 'results of superseded attempts are accepted',
-    file: dispatcher,
+    file: assignments,
     from: ' && task.record.attempt === ref.attempt',
     to: '',
   },
   {
     name: 'messages from old sessions are accepted',
-    file: dispatcher,
+    file: reports,
     from: 'if (!node || node.contact.session !== session) return;\n    if (node.lostOnLink',
     to: 'if (!node) return;\n    if (node.lostOnLink',
   },
@@ -50,7 +53,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'late registrations from old sessions are accepted',
-    file: dispatcher,
+    file: reports,
     from: 'node.contact.lastSession = session;',
     to: '',
   },
@@ -63,9 +66,9 @@ export const mutations: readonly Mutation[] = [
   // Durability
   {
     name: 'results are acknowledged before they are stored',
-    file: dispatcher,
-    from: 'this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** Treats an assignment',
-    to: 'this.#outbox.sendImmediately({ nodeId: node.id, session: node.contact.session ?? 0, draft: ackDraft(message.message_id, {}) });\n  }\n\n  /** Treats an assignment',
+    file: reports,
+    from: 'this.#outbox.send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** Treats an assignment',
+    to: 'this.#outbox.sendImmediately(node, ackDraft(message.message_id, {}));\n  }\n\n  /** Treats an assignment',
   },
   {
     name: 'assignments are sent before they are stored',
@@ -94,7 +97,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a submission keeps its reservation after a failed commit',
     file: dispatcher,
-    from: 'if (node) this.#free(node, task);',
+    from: 'if (node) this.#assignments.free(node, task);',
     to: '',
   },
   {
@@ -118,7 +121,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'superseded assignments are still sent',
     file: dispatcher,
-    from: 'return this.#current(nodeId, draft.data.task) !== undefined;',
+    from: 'return this.#assignments.current(nodeId, draft.data.task) !== undefined;',
     to: 'return true;',
   },
   // Leases and losses
@@ -208,7 +211,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'no sweep is scheduled for lease expiry',
-    file: dispatcher,
+    file: deadlines,
     from: 'this.#nodes.sweepBefore(lostAtMs);',
     to: '',
   },
@@ -220,7 +223,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'an isolated controller marks attempts lost',
-    file: dispatcher,
+    file: deadlines,
     from: 'this.#peers.holdUntilMs(node)',
     to: 'lostAtMs',
   },
@@ -233,26 +236,26 @@ export const mutations: readonly Mutation[] = [
   // Registration
   {
     name: 'a lost attempt without a successor is not adopted again',
-    file: dispatcher,
+    file: reports,
     from: ' ?? this.#readopt(at, node, attempt)',
     to: '',
   },
   {
     name: 'attempts missing from a registration are not marked lost',
-    file: dispatcher,
-    from: "this.#endAttempt(at, task, 'lost', 'the node reconnected without the attempt', null);",
+    file: reports,
+    from: "this.#ends.end(at, task, 'lost', 'the node reconnected without the attempt', null);",
     to: '',
   },
   {
     name: 'stale attempts in a registration are not killed',
-    file: dispatcher,
-    from: 'else this.#stopStale(node, attempt);',
+    file: reports,
+    from: 'else this.#outbox.send(node, staleCancelDraft(attempt));',
     to: '',
   },
   {
     name: 'a cancellation is not resent when the node reconnects',
-    file: dispatcher,
-    from: "this.#send(node, cancelDraft(task.ref, 'SIGTERM'));",
+    file: reports,
+    from: "this.#outbox.send(node, cancelDraft(task.ref, 'SIGTERM'));",
     to: '',
   },
   {
@@ -282,9 +285,9 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'stale results are not acknowledged',
-    file: dispatcher,
-    from: 'this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** Treats an assignment',
-    to: 'if (task) this.#send(node, ackDraft(message.message_id, {}));\n  }\n\n  /** Treats an assignment',
+    file: reports,
+    from: 'this.#outbox.send(node, ackDraft(message.message_id, { accepted: task !== undefined }));\n  }\n\n  /** Treats an assignment',
+    to: 'if (task) this.#outbox.send(node, ackDraft(message.message_id, {}));\n  }\n\n  /** Treats an assignment',
   },
   {
     name: 'SIGTERM is not followed by SIGKILL',
@@ -417,7 +420,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'trust: restoring trust revives an evicted attempt',
-    file: dispatcher,
+    file: deadlines,
     from: 'task.isEvicted = true;',
     to: '',
   },
@@ -504,7 +507,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'gossip verdicts trigger no sweep',
     file: dispatcher,
-    from: 'for (const node of this.#nodes.values()) apply(node);\n    this.#sweep(at);',
+    from: 'for (const node of this.#nodes.values()) apply(node);\n    this.#deadlines.sweep(at);',
     to: 'for (const node of this.#nodes.values()) apply(node);',
   },
 ];

@@ -6,6 +6,7 @@ import { ActiveTask } from './active-task.ts';
 import { ackDraft, type Batch, Outbox, type Send } from './outbox.ts';
 import { newRecord } from './testing/cluster.ts';
 
+const node = { id: 'a', contact: { session: 1 } };
 const send = (id: string): Send => ({ nodeId: 'a', session: 1, draft: ackDraft(id, null) });
 
 function ended(taskId: string): AttemptRecord {
@@ -57,9 +58,9 @@ test('a noted task is stored without notifying watchers, even after an undrain',
 
 test('messages and attempts are drained once, in order', () => {
   const outbox = new Outbox();
-  outbox.send(send('1'));
-  outbox.send(send('2'));
-  outbox.sendImmediately(send('3'));
+  outbox.send(node, ackDraft('1', null));
+  outbox.send(node, ackDraft('2', null));
+  outbox.sendImmediately(node, ackDraft('3', null));
   outbox.ended(ended('t'));
   const batch = outbox.drain();
   assert.deepEqual(batch.sends, [send('1'), send('2')]);
@@ -75,10 +76,10 @@ test('a failed batch is drained again before later changes, with current task st
   const fresh = new ActiveTask(newRecord('new'), false);
   for (const task of [old, fresh]) outbox.changed(task);
   for (const id of ['old', 'new']) outbox.ended(ended(id));
-  outbox.send(send('1'));
-  outbox.sendImmediately(send('p'));
+  outbox.send(node, ackDraft('1', null));
+  outbox.sendImmediately(node, ackDraft('p', null));
   const batch = outbox.drain();
-  outbox.send(send('2'));
+  outbox.send(node, ackDraft('2', null));
   outbox.ended(ended('later'));
   outbox.ended(ended('new'));
   outbox.changed(fresh);

@@ -27,6 +27,11 @@ export interface Send {
   readonly draft: OutgoingMessage;
 }
 
+interface Recipient {
+  readonly id: string;
+  readonly contact: { readonly session: number | null };
+}
+
 /** A result that a majority of other nodes contradicted. */
 export interface WrongResult {
   readonly nodeId: string;
@@ -101,12 +106,14 @@ export class Outbox {
     this.#attempts.push(attempt);
   }
 
-  send(send: Send): void {
-    this.#sends.push(send);
+  /** Does nothing if the node has no control link. */
+  send({ id: nodeId, contact: { session } }: Recipient, draft: OutgoingMessage): void {
+    if (session !== null) this.#sends.push({ nodeId, session, draft });
   }
 
-  sendImmediately(send: Send): void {
-    this.#immediateSends.push(send);
+  /** Like `send`, but does not wait for the commit. */
+  sendImmediately({ id: nodeId, contact: { session } }: Recipient, draft: OutgoingMessage): void {
+    if (session !== null) this.#immediateSends.push({ nodeId, session, draft });
   }
 
   emit(event: StoredEvent): void {
@@ -273,6 +280,11 @@ export function cancelDraft(
 ): OutgoingMessage {
   const data = { task_id, attempt, signal, ...(stale ? { stale } : {}) };
   return { message_type: 'task_cancel', data };
+}
+
+/** Stops an attempt that is no longer its task's current one. */
+export function staleCancelDraft(ref: AttemptRef): OutgoingMessage {
+  return cancelDraft(ref, 'SIGTERM', true);
 }
 
 export function preemptDraft(ref: AttemptRef, reason: string): OutgoingMessage {
