@@ -140,7 +140,7 @@ async function round(queue: Queue, count: number): Promise<number> {
   const client = async () => {
     while (submitted < count) {
       submitted += batchSize;
-      for (const one of specs) queue.checkSatisfiable(one, 'bench');
+      for (const one of specs) queue.placement.checkSatisfiable(one, 'bench');
       const tasks = await queue.submit('bench', specs);
       const last = tasks.at(-1);
       if (last) await completed(queue, last.id);

@@ -213,7 +213,7 @@ test('a stored policy that cannot be compiled rejects all work until it is remov
 
 test('a rule about a user does not cover a key with that name', async () => {
   await apply(rule('admit', 'user.name != "ann"'));
-  const check = (owner: string) => () => cluster.queue.checkPolicies(spec, owner);
+  const check = (owner: string) => () => cluster.queue.placement.checkPolicies(spec, owner);
   assert.throws(check('user:ann'));
   assert.doesNotThrow(check('key:ann'));
 });

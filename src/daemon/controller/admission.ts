@@ -99,7 +99,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkLinksOfOwner(deps),
     ],
     policy: [checkAdmitRules(queue)],
-    quota: [(spec, request) => queue.checkSatisfiable(spec, ownerOf(request))],
+    quota: [(spec, request) => queue.placement.checkSatisfiable(spec, ownerOf(request))],
     restart: [
       checkOwnerNotReplaced(deps),
       checkPrivileges(deps),

@@ -1,6 +1,6 @@
 /** Records the durations of tasks for Prometheus, and exports the spans of finished tasks. */
 
-import type { TaskObserver } from '../../core/tasks/controller/queue.ts';
+import type { TaskObserver } from '../../core/tasks/controller/task-announcer.ts';
 import {
   type AttemptRecord,
   completingAttempt,

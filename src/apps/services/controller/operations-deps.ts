@@ -6,13 +6,12 @@ import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts'
 import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import type { Admission } from '../../../core/tasks/admission/admission.ts';
 import type { BlobAccess } from '../../../core/tasks/controller/blob-access.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import type { PlacementChecks } from '../../../core/tasks/model/placement-checks.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
 import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
 import type { GatewayStatuses } from '../../gateway/controller/statuses.ts';
-import type { ServiceView } from '../api.ts';
 import type { GrantedAccess } from '../grants/controller.ts';
 import type { ServiceRecord } from '../model/service.ts';
 import type { ServiceImagesDeps } from './images.ts';
@@ -58,11 +57,6 @@ export interface ServiceOperationsDeps
   readonly queue: {
     readonly dispatcher: DispatcherView;
     retryNow(taskId: string): void;
-    checkPolicies(spec: TaskSpec, owner: string): void;
-    policyWarnings(
-      specs: readonly TaskSpec[],
-      owner: string,
-      isDryRun?: boolean,
-    ): Pick<ServiceView, 'policy_warnings'>;
+    readonly placement: Pick<PlacementChecks, 'checkPolicies' | 'policyWarnings'>;
   };
 }

@@ -247,7 +247,7 @@ export class ServiceOperations {
     const { service, save, plan } = (await withImages(request))();
     const { name, spec, owner } = service;
     const warnings = {
-      ...queue.policyWarnings([spec], owner, request.dry_run),
+      ...queue.placement.policyWarnings([spec], owner, request.dry_run),
       ...this.views.firewallWarnings(spec),
     };
     if (request.dry_run) return { ...this.views.view(service), ...warnings };

@@ -605,7 +605,10 @@ export class ServiceValidation {
     // Check the policies now. Otherwise a restart could stop a replica whose replacement they do not
     // allow to start.
     if (startsReplicas(service, stored))
-      this.#deps.queue.checkPolicies(forPlacement(replicaSpec(service), batch), service.owner);
+      this.#deps.queue.placement.checkPolicies(
+        forPlacement(replicaSpec(service), batch),
+        service.owner,
+      );
   }
 
   /** Throws if the service's published ports or project address conflict with those of another service. */

@@ -345,7 +345,7 @@ function isAffordable(
   const { queue, admission } = deps;
   try {
     admission.check(['access'], admission.withDefaults(wanted, { caller }), { caller });
-    queue.checkPolicies(wanted, caller.principal.actor);
+    queue.placement.checkPolicies(wanted, caller.principal.actor);
   } catch {
     // The submission reports any cause that both specs have.
     return false;

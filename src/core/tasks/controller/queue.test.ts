@@ -221,7 +221,7 @@ test('an unsatisfiable task is rejected with a reason for each node', () => {
   assert.deepEqual(node.sent, []);
   const large = { ...spec, resources: { cpus: 64 } };
   assert.throws(
-    () => queue.checkSatisfiable(large, 'ada'),
+    () => queue.placement.checkSatisfiable(large, 'ada'),
     (error) => {
       assert.ok(error instanceof MusterError);
       assert.equal(error.code, 'UNSATISFIABLE');
@@ -230,7 +230,7 @@ test('an unsatisfiable task is rejected with a reason for each node', () => {
       return true;
     },
   );
-  queue.checkSatisfiable({ ...large, queue_if_unsatisfiable: true }, 'ada');
+  queue.placement.checkSatisfiable({ ...large, queue_if_unsatisfiable: true }, 'ada');
 });
 
 test('one owner cannot fill the whole queue', async () => {
@@ -269,7 +269,7 @@ test('an unknown node name or selector is rejected with a suggestion', () => {
   assert.deepEqual(node.sent, []);
   const assertRejected = (requested: string, message: string, suggestion: RegExp) => {
     const check = () =>
-      queue.checkSatisfiable({ ...spec, requirements: { node: requested } }, 'ada');
+      queue.placement.checkSatisfiable({ ...spec, requirements: { node: requested } }, 'ada');
     assert.throws(check, { code: 'UNSATISFIABLE', message, suggestion });
   };
   assertRejected('nsa', 'no node is named nsa', /^did you mean nas\?$/);

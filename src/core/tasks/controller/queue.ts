@@ -6,32 +6,23 @@
  * commit is undone in memory.
  */
 
-import {
-  type ClusterEvent,
-  nodeEvents,
-  taskEvent,
-} from '../../../cluster/events/model/event-log.ts';
+import { type ClusterEvent, nodeEvents } from '../../../cluster/events/model/event-log.ts';
 import type { AccountLimits } from '../../../domain/roles.ts';
 import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
-import { originOf } from '../../../domain/tasks/origin.ts';
-import { describeExit } from '../../../domain/tasks/outcome.ts';
 import {
   type AttemptRecord,
   completingAttempt,
-  newTask,
   type TaskRecord,
 } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { isTerminal, type TaskState } from '../../../domain/tasks/states.ts';
 import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
 import type { Moment, Timing } from '../../../domain/tasks/timing.ts';
-import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
-import { isArrayId, makeTaskId } from '../../../lib/ids.ts';
+import { isArrayId } from '../../../lib/ids.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import { principalId } from '../../../lib/principals.ts';
-import type { RequestContext } from '../../../lib/request-context.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { DataOf, LinkMessage } from '../../../platform/link/model/messages.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
@@ -55,24 +46,20 @@ import { resolveDependencyNames } from '../../scheduler/dependencies.ts';
 import { Dispatcher, type DispatcherInput } from '../../scheduler/dispatcher.ts';
 import type { NodeInput } from '../../scheduler/node-input.ts';
 import type { Orphan } from '../../scheduler/orphans.ts';
-import type { Batch, ImmediateEvent, Send, StoredEvent } from '../../scheduler/outbox.ts';
-import { priorityOf } from '../../scheduler/placement/demand.ts';
+import type { Batch, ImmediateEvent, Send } from '../../scheduler/outbox.ts';
 import type { ElasticCapacity } from '../../scheduler/placement/elastic-capacity.ts';
-import {
-  type Explanation,
-  impossibleTask,
-  tooFewNodes,
-} from '../../scheduler/placement/explanation.ts';
-import { isolationWarnings, type UnisolatedNode } from '../../scheduler/placement/isolation-gap.ts';
-import { lacksHostNetworkPermission } from '../../scheduler/placement/node-policy.ts';
-import { explainExcluded } from '../../scheduler/placement/place.ts';
-import { type ClusterPolicy, PolicyRejection } from '../../scheduler/placement/task-policy.ts';
+import type { Explanation } from '../../scheduler/placement/explanation.ts';
+import type { ClusterPolicy } from '../../scheduler/placement/task-policy.ts';
 import { trustNeedOf } from '../../scheduler/placement/trust.ts';
 import type { SchedulerNode } from '../../scheduler/scheduler-node.ts';
 import type { UsageRow } from '../../scheduler/usage-meter.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { openVotes, type Vote } from '../../scheduler/votes.ts';
-import { type NewGroupTask, noChangedGroups, type Reconciler } from './reconciler.ts';
+import { PlacementChecks } from '../model/placement-checks.ts';
+import { stateSummary } from '../model/state-summary.ts';
+import { noChangedGroups, type Reconciler } from './reconciler.ts';
+import { TaskAnnouncer, type TaskObserver } from './task-announcer.ts';
+import { type SubmissionOrigin, TaskFactory } from './task-factory.ts';
 
 /**
  * Node messages handled per commit, unless the backlog is large. Handling the whole backlog at once
@@ -84,16 +71,7 @@ const commitMessagesMax = 256;
 /** The number of stored tasks from which a new controller learns run times. */
 const historyTasksMax = 1000;
 
-/** See `NewGroupTask.acceptsId`. The last id is used even if it is rejected. */
-const idTriesMax = 100;
-
 export type CancelSignal = DataOf<'task_cancel'>['signal'];
-
-/** What has caused a submission. See `TaskOrigin`. */
-export interface SubmissionOrigin {
-  readonly request?: RequestContext | undefined;
-  readonly failedOn?: string | undefined;
-}
 
 export interface NodeOrphan {
   readonly node: Readonly<SchedulerNode>;
@@ -109,16 +87,6 @@ interface ResultIndex {
 
 type ResultCheck = (result: AttemptResult, nodeId: string) => AttemptResult;
 
-/** Measures and traces tasks. */
-export interface TaskObserver {
-  /** Whether new tasks get spans. */
-  readonly isTracing: boolean;
-  /** Called with the time that a task was ready to run before an attempt was assigned. */
-  onAssigned(waitMs: number): void;
-  /** Called when the end of a task is durable. */
-  onEnded(task: TaskRecord): void;
-}
-
 /** Records which node holds each volume. */
 export interface VolumeTracker {
   readonly locations: ConstructorParameters<typeof Dispatcher>[1];
@@ -133,32 +101,25 @@ export interface VolumeTracker {
 export class Queue implements NodeTracker {
   readonly #store: Store;
   readonly #clock: Clock;
-  readonly #random: RandomSource;
   readonly #dispatcher: Dispatcher;
   /** A live, read-only view of all active tasks and all nodes. */
   readonly dispatcher: DispatcherView;
+  readonly placement: PlacementChecks;
   readonly #reconcilers: readonly Reconciler[];
   readonly #volumes: VolumeTracker | null;
   readonly #results: ResultIndex;
   readonly #checkResult: ResultCheck;
-  readonly #principalIdOf: (owner: string) => string;
-  readonly #onEnded: ((task: TaskRecord) => void) | undefined;
-  readonly #observer: TaskObserver | undefined;
-  /** The ids of the requests that cancelled unfinished tasks, by task id. */
-  readonly #cancelRequests = new Map<string, string>();
-  /** The isolation gaps that this controller has reported, each with the owner and the node. */
-  readonly #reportedGaps = new Set<string>();
+  readonly #factory: TaskFactory;
+  readonly #announcer: TaskAnnouncer;
   #haveNodesChanged = true;
   #changedGroups = noChangedGroups();
   readonly #nodes: NodeDirectory;
   readonly #links: Links;
   readonly #emitEvents: (events: readonly ClusterEvent[]) => void;
   readonly #onError: (error: unknown) => void;
-  readonly #watchers = new Map<string, Set<(task: TaskRecord) => void>>();
   readonly #loop: CommitLoop;
   /** Node messages that have not been passed to the dispatcher yet. */
   #messages: DispatcherInput[] = [];
-  #sequence: number;
   #version = 0;
   readonly #capacity: QueueCapacity;
 
@@ -207,16 +168,22 @@ export class Queue implements NodeTracker {
     this.#links = deps.links;
     this.#emitEvents = deps.onEvents ?? (() => {});
     this.#onError = deps.failed ?? raise;
-    this.#onEnded = deps.onEnded;
-    this.#observer = deps.observer;
     this.#checkResult = deps.checkResult ?? ((result) => result);
-    this.#principalIdOf = deps.principalIdOf ?? ((owner) => principalId(owner, 0));
     this.#store = deps.store;
     this.#clock = deps.clock;
-    this.#random = deps.random;
-    // The sequence number is part of the prefix of a task id. Start it at a random value, so that
-    // prefixes do not repeat after a restart.
-    this.#sequence = deps.random.uint32() % 2 ** 20;
+    this.#factory = new TaskFactory({
+      clock: deps.clock,
+      random: deps.random,
+      principalIdOf: deps.principalIdOf ?? ((owner) => principalId(owner, 0)),
+      isTracing: () => deps.observer?.isTracing ?? false,
+    });
+    this.#announcer = new TaskAnnouncer({
+      clock: deps.clock,
+      nodeDirectory: deps.nodeDirectory,
+      emitEvents: this.#emitEvents,
+      observer: deps.observer,
+      onEnded: deps.onEnded,
+    });
     const {
       createDispatcher = (...args: ConstructorParameters<typeof Dispatcher>) =>
         new Dispatcher(...args),
@@ -228,6 +195,7 @@ export class Queue implements NodeTracker {
       deps.ownNodeId,
     );
     this.dispatcher = this.#dispatcher.view;
+    this.placement = new PlacementChecks(this.dispatcher);
     this.#reconcilers = deps.reconcilers ?? [];
     const arrays = this.#reconcilers.find((one) => 'termsOf' in one);
     this.#dispatcher.useArrays((id) => arrays?.termsOf?.(id));
@@ -302,42 +270,12 @@ export class Queue implements NodeTracker {
     { ids, ...origin }: { readonly ids?: readonly string[] } & SubmissionOrigin = {},
   ): Promise<readonly TaskRecord[]> {
     checkQueueCapacity(this.dispatcher, this.#capacity, owner, specs);
-    const given = ids ?? specs.map(() => this.#newId(this.#clock.wallNow()));
+    const given = ids ?? specs.map(() => this.#factory.newId(this.#clock.wallNow()));
     const tasks = resolveDependencyNames(specs, given).map((spec, at) =>
-      this.#newTask({ owner, spec, ...origin }, given[at]),
+      this.#factory.create({ owner, spec, ...origin }, given[at]),
     );
     await this.#inputDurably({ type: 'submit', tasks });
     return tasks;
-  }
-
-  #newTask(
-    {
-      request,
-      failedOn,
-      acceptsId,
-      failure: _failure,
-      ...of
-    }: Pick<TaskRecord, 'owner' | 'spec'> & SubmissionOrigin & Partial<Omit<NewGroupTask, 'spec'>>,
-    id?: string,
-  ): TaskRecord {
-    const createdAt = this.#clock.wallNow();
-    const priority = priorityOf(of.spec);
-    // Do not trace service replicas, because a span is exported only when it ends, which may be months
-    // later.
-    const isTraced = this.#observer?.isTracing && of.spec.lifetime !== 'service';
-    const origin = originOf(request, isTraced ? (count) => this.#random.bytes(count) : null);
-    let taskId = id ?? this.#newId(createdAt);
-    for (let tries = 1; acceptsId?.(taskId) === false && tries < idTriesMax; tries++)
-      taskId = this.#newId(createdAt);
-    return newTask({
-      ...of,
-      ownerId: this.#principalIdOf(of.owner),
-      id: taskId,
-      priority,
-      createdAt,
-      ...(origin && { origin }),
-      ...(failedOn !== undefined && { origin: { ...origin, failedOn } }),
-    });
   }
 
   /**
@@ -360,7 +298,7 @@ export class Queue implements NodeTracker {
       });
     }
     if (requestId !== undefined && this.dispatcher.task(id))
-      this.#cancelRequests.set(id, requestId);
+      this.#announcer.recordCancelRequest(id, requestId);
     await this.#inputDurably({
       type: 'cancel',
       taskId: id,
@@ -424,18 +362,9 @@ export class Queue implements NodeTracker {
     return this.#store.taskCounts();
   }
 
-  /**
-   * Calls `listener` whenever the task, or any task in the group, changes. Returns an unsubscribe
-   * function.
-   */
+  /** See `TaskAnnouncer.watch`. */
   watch(id: string, listener: (task: TaskRecord) => void): () => void {
-    const listeners = this.#watchers.get(id) ?? new Set();
-    listeners.add(listener);
-    this.#watchers.set(id, listeners);
-    return () => {
-      listeners.delete(listener);
-      if (listeners.size === 0) this.#watchers.delete(id);
-    };
+    return this.#announcer.watch(id, listener);
   }
 
   /** Explains why a task is waiting, for each node. Rejects with NOT_FOUND. */
@@ -446,13 +375,7 @@ export class Queue implements NodeTracker {
     const explanation = this.dispatcher.explain(wallNow, task.spec, task);
     if (task.state === 'queued') return explanation;
     const earlier = task.attempt > 1 ? await this.#store.attempts(id) : [];
-    const why = causeOf(task)
-      .map((part, at) => `${at === 0 ? ':' : ';'} ${part}`)
-      .join('');
-    return {
-      ...explanation,
-      summary: `the task ${stateText(task.state)}${why}${backOffOf(task, wallNow)}${historyOf(task, earlier, nameOf)}`,
-    };
+    return { ...explanation, summary: stateSummary(task, earlier, wallNow, nameOf) };
   }
 
   /** Increases whenever a node or task may have changed. Measurements and time do not increase it. */
@@ -582,107 +505,15 @@ export class Queue implements NodeTracker {
     this.#input({ type: 'policy', policy });
   }
 
-  /**
-   * Like `checkAdmitRules` and `checkSatisfiable`, but throws only if a policy is involved.
-   * Use it when work that was accepted earlier is started again.
-   */
-  checkPolicies(spec: TaskSpec, owner: string): void {
-    if (!this.dispatcher.hasPolicy) return;
-    this.checkAdmitRules(spec, owner);
-    if (spec.queue_if_unsatisfiable) return;
-    const refusal = this.dispatcher.explainUnsatisfiable(spec, owner);
-    const isByPolicy = refusal?.nodes.some(({ rules }) =>
-      rules.some(({ rule, pass }) => rule === 'policy' && !pass),
-    );
-    if (refusal && isByPolicy) throw impossibleTask(refusal, spec.requirements?.node);
-  }
-
-  /** Throws PERMISSION_DENIED if an enforced `admit` rule rejects a task with this spec. */
-  checkAdmitRules(spec: TaskSpec, owner: string): void {
-    const rejection = this.#policyFor(spec, owner)?.rejection;
-    if (rejection) throw new PolicyRejection(rejection);
-  }
-
-  /**
-   * Returns the `policy_warnings` field of the response to a submission, if there are warnings.
-   * An owner is warned once about a node that cannot isolate work, and a dry run does not count.
-   */
-  policyWarnings(
-    specs: readonly TaskSpec[],
-    owner: string,
-    isDryRun = false,
-  ): { policy_warnings?: string[] } {
-    const all = specs.flatMap((spec) => this.#policyFor(spec, owner)?.warnings ?? []);
-    // The first spec stands for a batch, so that the cost does not grow with its size.
-    const [first] = specs;
-    if (first) {
-      const keyOf = ({ name, gap }: UnisolatedNode) => `${owner} ${name} ${gap}`;
-      const nodes = this.dispatcher.unisolatedNodes(first, owner, (node) =>
-        this.#reportedGaps.has(keyOf(node)),
-      );
-      if (!isDryRun) for (const node of nodes) this.#reportedGaps.add(keyOf(node));
-      all.push(...isolationWarnings(nodes), ...this.dispatcher.lockWarnings(first, owner));
-    }
-    return all.length === 0 ? {} : { policy_warnings: [...new Set(all)] };
-  }
-
   /** The number of unfinished tasks that an enforced `admit` rule rejects. */
   countRejectedByPolicy(): number {
     return this.dispatcher.countRejectedByPolicy();
-  }
-
-  #policyFor(spec: TaskSpec, owner: string) {
-    return this.dispatcher.hasPolicy ? this.dispatcher.demandFor(spec, owner).policy : null;
-  }
-
-  /** Throws UNSATISFIABLE if such a task exceeds its account's quota, or no node could ever run it. */
-  checkSatisfiable(spec: TaskSpec, owner: string): void {
-    if (spec.queue_if_unsatisfiable) return;
-    const quota = this.dispatcher.exceededQuota(spec, owner);
-    if (quota !== null) {
-      throw new MusterError('UNSATISFIABLE', 'the task requests more than the account’s quota', {
-        details: quota,
-        suggestion: 'request less, or ask an admin to run: muster users limit',
-      });
-    }
-    if (spec.nodes !== undefined) return this.#checkNodeCount(spec, owner, spec.nodes);
-    const refusal = this.dispatcher.explainUnsatisfiable(spec, owner);
-    if (refusal !== null) throw impossibleTask(refusal, spec.requirements?.node);
-    if (spec.verify === undefined) return;
-    const count = this.dispatcher.countCandidates(spec, owner);
-    if (count >= spec.verify) return;
-    throw new MusterError('UNSATISFIABLE', 'too few nodes can verify the task', {
-      details: `--verify ${spec.verify} needs ${spec.verify} nodes that can run the task, but the cluster has ${count}`,
-      suggestion:
-        'add a node or relax the requirements; muster plan shows why each node is excluded',
-    });
-  }
-
-  #checkNodeCount(spec: TaskSpec, owner: string, needed: number): void {
-    const workers = [...this.dispatcher.nodes()].filter(
-      (it) => it.contact.expectsLink && !it.removed,
-    );
-    const demand = this.dispatcher.demandFor(spec, owner);
-    const excluded = explainExcluded(workers, demand);
-    const available = workers.length - excluded.length;
-    if (available >= needed) return;
-    const unpermitted = new Set(
-      workers
-        .filter((it) => lacksHostNetworkPermission(it.policy, it.isolationLevels, demand))
-        .map(({ name }) => name),
-    );
-    throw tooFewNodes(needed, available, excluded, (name) => unpermitted.has(name));
   }
 
   /** Throws RESOURCE_EXHAUSTED if the queue has no capacity for `count` tasks with this spec. */
   checkCapacity(owner: string, spec: TaskSpec, count = 1): void {
     const specs = Array.from({ length: count }, () => spec);
     checkQueueCapacity(this.dispatcher, this.#capacity, owner, specs);
-  }
-
-  #newId(wallMs: number): string {
-    this.#sequence = (this.#sequence + 1) % 2 ** 20;
-    return makeTaskId(wallMs, this.#sequence, this.#random.uint32() >>> 2);
   }
 
   #moment(): Moment {
@@ -815,7 +646,7 @@ export class Queue implements NodeTracker {
       for (const gate of gates) handle({ type: 'gate', ...gate });
       for (const service of vacancies) handle({ type: 'vacancies', ...service });
       for (const task of stop) handle({ type: 'cancel', ...task });
-      const tasks = start.map((task) => this.#newTask(task));
+      const tasks = start.map((task) => this.#factory.create(task));
       if (tasks.length > 0) handle({ type: 'submit', tasks });
       for (const [position, { id: taskId }] of tasks.entries()) {
         const reason = start[position]?.failure;
@@ -828,33 +659,7 @@ export class Queue implements NodeTracker {
   #release(batch: Batch): void {
     this.#sendAll(batch.sends);
     this.#reportFinishedDependencies(batch.inserts).catch(this.#onError);
-    const at = this.#clock.wallNow();
-    const nodeOf = ({ nodeId }: TaskRecord) => (nodeId && this.#nodes.record(nodeId)?.name) ?? null;
-    this.#emitEvents(
-      batch.changed.map((task) =>
-        taskEvent(task, nodeOf(task), at, this.#cancelRequests.get(task.id)),
-      ),
-    );
-    for (const task of batch.changed) {
-      if (!isTerminal(task.state)) continue;
-      this.#cancelRequests.delete(task.id);
-      this.#observer?.onEnded(task);
-      this.#onEnded?.(task);
-    }
-    for (const event of batch.events) this.#report(event, at);
-    if (this.#watchers.size === 0) return;
-    for (const task of batch.changed) {
-      for (const id of [task.id, task.group?.id ?? '']) {
-        for (const listener of this.#watchers.get(id) ?? []) listener(task);
-      }
-    }
-  }
-
-  #report(event: StoredEvent, at: number): void {
-    if (event.type === 'assigned') return this.#observer?.onAssigned(event.waitMs);
-    const { nodeId, taskId, description: cause } = event;
-    const node = this.#nodes.record(nodeId)?.name ?? null;
-    this.#emitEvents([{ kind: 'node', what: 'outvoted', node, nodeId, taskId, cause, at }]);
+    this.#announcer.announce(batch);
   }
 
   #sendAll(sends: readonly Send[]): void {
@@ -867,7 +672,7 @@ export class Queue implements NodeTracker {
 
   #withRequestId(draft: Send['draft']): Send['draft'] {
     if (draft.message_type !== 'task_cancel') return draft;
-    const id = this.#cancelRequests.get(draft.data.task_id);
+    const id = this.#announcer.cancelRequestOf(draft.data.task_id);
     return id === undefined ? draft : { ...draft, data: { ...draft.data, request_id: id } };
   }
 }
@@ -890,51 +695,6 @@ export function writesOf(batch: Batch): Write[] {
   for (const task of batch.updates) writes.push({ kind: 'task.update', task });
   for (const attempt of batch.attempts) writes.push({ kind: 'attempt.put', attempt });
   return writes;
-}
-
-/** The task's reason, followed by the exit status, the last error and the remedy of a failure. */
-function causeOf({ state, reason, outcome }: TaskRecord): readonly string[] {
-  const failure = state === 'failed' || state === 'pending' ? outcome : null;
-  const hasExited = failure && (failure.exit_code ?? failure.signal ?? 0) !== 0;
-  return [reason, hasExited ? describeExit(failure) : null, failure?.suggestion].flatMap(
-    (part) => part ?? [],
-  );
-}
-
-/** The number of earlier attempts that an explanation describes. */
-const explainedAttemptsMax = 3;
-
-/** A summary suffix with the causes for which the task has run again, or an empty string. */
-function historyOf(
-  task: TaskRecord,
-  attempts: readonly AttemptRecord[],
-  nameOf: (nodeId: string) => string,
-): string {
-  return attempts
-    .filter(
-      ({ attempt, outcome }) => attempt < task.attempt && outcome?.reason_code !== 'given_back',
-    )
-    .slice(-explainedAttemptsMax)
-    .map(({ attempt, nodeId, state, reason, outcome }) => {
-      const cause = reason ?? (outcome ? describeExit(outcome) : state);
-      return `; attempt ${attempt} ended on ${nameOf(nodeId)}: ${cause}`;
-    })
-    .join('');
-}
-
-/** The predicate of a sentence about a task in this state. */
-function stateText(state: TaskState): string {
-  if (state === 'failed') return 'has failed';
-  return state === 'timeout' ? 'has timed out' : `is ${state}`;
-}
-
-/**
- * A summary suffix that describes the retry backoff, or an empty string if the task is not in
- * backoff.
- */
-function backOffOf({ state, attempt, notBefore }: TaskRecord, wallNow: number): string {
-  if (state !== 'pending' || attempt === 0 || notBefore === null) return '';
-  return `; attempt ${attempt} has ended, and the next is due in ${formatDuration(notBefore - wallNow)}`;
 }
 
 /** Whether the message carries periodic node metrics. */

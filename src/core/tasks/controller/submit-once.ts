@@ -9,7 +9,8 @@ import { derivedTaskIds } from '../../../lib/ids.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { resolveDependencyNames } from '../../scheduler/dependencies.ts';
 import { type OptionalStage, placementStages } from '../admission/admission.ts';
-import type { Queue, SubmissionOrigin } from './queue.ts';
+import type { Queue } from './queue.ts';
+import type { SubmissionOrigin } from './task-factory.ts';
 
 export function idsOfKey(
   owner: string,

@@ -163,7 +163,7 @@ export class TaskOperations {
   /** Returns the `policy_warnings` field for specs that the caller has submitted. */
   policyWarnings(caller: AuthenticatedCaller, specs: readonly TaskSpec[]) {
     const stored = specs.map((spec) => this.#deps.admission.withDefaults(spec, { caller }));
-    return this.#deps.queue.policyWarnings(stored, caller.principal.actor);
+    return this.#deps.queue.placement.policyWarnings(stored, caller.principal.actor);
   }
 
   /** Submits the tasks atomically, and returns their ids in the order of the specs. */

@@ -36,7 +36,7 @@ interface SchedulesDeps {
 interface SubmissionDeps {
   readonly access: Authoriser;
   readonly admission: Admission;
-  readonly queue: Pick<Queue, 'checkPolicies' | 'checkCapacity' | 'flush' | 'wake'>;
+  readonly queue: Pick<Queue, 'placement' | 'checkCapacity' | 'flush' | 'wake'>;
   readonly tasks: Pick<TaskOperations, 'policyWarnings'>;
   readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
   readonly secrets: { digestOf(text: string): string };
@@ -73,7 +73,7 @@ export function scheduleOperations(
   };
   const checkRestart = (caller: AuthenticatedCaller, schedule: ScheduleRecord) => {
     admission.check(['restart'], schedule.spec, { caller, work: schedule });
-    queue.checkPolicies(schedule.spec, schedule.owner);
+    queue.placement.checkPolicies(schedule.spec, schedule.owner);
   };
   const pause = async (id: string, isPaused: boolean, { caller, commit }: Call) => {
     const schedule = findForUpdate(caller, id);

@@ -12,7 +12,7 @@ import type { TaskOperations } from '../controller/tasks.ts';
 import { timeouts } from './api.ts';
 
 interface Deps {
-  readonly queue: Pick<Queue, 'dispatcher' | 'extendTimeout' | 'checkPolicies'>;
+  readonly queue: Pick<Queue, 'dispatcher' | 'extendTimeout' | 'placement'>;
   readonly links: Pick<Links, 'request'>;
   readonly admission: Admission;
   readonly tasks: TaskOperations;
@@ -86,7 +86,7 @@ export function timeoutsModule(
             checkWallTime(rank, timeoutMs);
             checkPlacement(rank, timeoutMs);
           }
-          queue.checkPolicies({ ...task.spec, timeout_ms: timeoutMs }, task.owner);
+          queue.placement.checkPolicies({ ...task.spec, timeout_ms: timeoutMs }, task.owner);
           await Promise.all(ranks.map((rank) => extend(rank, timeoutMs)));
           const obsolete = extensions.all().filter(([other]) => !dispatcher.task(other));
           await commit.commit(

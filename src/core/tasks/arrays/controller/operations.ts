@@ -112,7 +112,7 @@ export interface ArrayOperationsDeps {
   readonly clock: Clock;
   readonly blobs: Pick<Blobs, 'get' | 'stat'>;
   readonly files: Pick<FileOperations, 'fetchedPositions'>;
-  readonly queue: Pick<Queue, 'checkCapacity' | 'checkPolicies' | 'watch' | 'requeue'> & {
+  readonly queue: Pick<Queue, 'checkCapacity' | 'placement' | 'watch' | 'requeue'> & {
     readonly dispatcher: DispatcherView;
   };
 }
@@ -315,7 +315,7 @@ export class ArrayOperations {
       );
       if (changes.resources) checkFields(spec, request);
       this.#deps.admission.check(['restart'], spec, request);
-      this.#deps.queue.checkPolicies(spec, array.owner);
+      this.#deps.queue.placement.checkPolicies(spec, array.owner);
       if (updated?.paged) await this.#deps.arrays.streams.replace(array, updated.paged);
       const { repeats } = this.#find(array.id);
       const retried = {
@@ -417,7 +417,7 @@ export class ArrayOperations {
       ? (['validation', 'quota'] as const)
       : (['validation'] as const);
     const admitted = admission.admit(spec, { caller }, skipped);
-    if (submission.each_node) queue.checkPolicies(admitted, array.owner);
+    if (submission.each_node) queue.placement.checkPolicies(admitted, array.owner);
     if (spec.nodes !== undefined) queue.checkCapacity(array.owner, admitted, spec.nodes);
     return { ...array, spec: admitted };
   }

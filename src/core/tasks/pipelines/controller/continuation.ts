@@ -129,7 +129,7 @@ async function continueArray(
   const request = { caller, work: array };
   const spec = admission.admit(next, request, ['defaults', 'validation', 'quota']);
   admission.check(['restart'], spec, request);
-  queue.checkPolicies(spec, array.owner);
+  queue.placement.checkPolicies(spec, array.owner);
   await arrays.save({ ...array, spec, repeats: array.repeats + 1 }, commitWith());
   return array.id;
 }
