@@ -8,7 +8,7 @@ import type { NodeStatus } from '../../core/scheduler/node-status.ts';
 import type { Admission } from '../../core/tasks/admission/admission.ts';
 import type { Logs } from '../../core/tasks/controller/logs/logs.ts';
 import type { Queue } from '../../core/tasks/controller/queue.ts';
-import type { TaskOperations } from '../../core/tasks/controller/tasks.ts';
+import type { TaskReader } from '../../core/tasks/controller/task-reader.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
@@ -76,7 +76,7 @@ interface TransfersModuleDeps
   readonly links: Links;
   readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged' | 'leaseExpired'>;
   readonly admission: Admission;
-  readonly tasks: TaskOperations;
+  readonly tasks: TaskReader;
   readonly logs: Logs;
   readonly audit: Audit;
 }

@@ -4,7 +4,7 @@ import type { Audit } from '../../cluster/accounts/controller/audit.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
-import type { TaskOperations } from '../tasks/controller/tasks.ts';
+import type { TaskReader } from '../tasks/controller/task-reader.ts';
 import {
   ConnectionOperations,
   type KeepAwake,
@@ -17,7 +17,7 @@ interface TerminalsDeps {
   readonly audit: Audit;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
-  readonly tasks: TaskOperations;
+  readonly tasks: TaskReader;
 }
 
 export function terminalsModule({ clock }: ControllerContext, deps: TerminalsDeps) {

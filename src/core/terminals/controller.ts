@@ -24,7 +24,7 @@ import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links, NodeCallbacks } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
-import type { TaskOperations } from '../tasks/controller/tasks.ts';
+import type { TaskReader } from '../tasks/controller/task-reader.ts';
 import { errorControl, parseControl, type TerminalEnd } from './model/control.ts';
 
 export type TerminalRequestData = Omit<DataOf<'terminal_request'>, 'terminal_id'>;
@@ -118,7 +118,7 @@ interface TerminalOperationsDeps {
   readonly keepAwake: KeepAwake;
   readonly audit: Audit;
   readonly nodeDirectory: NodeDirectory;
-  readonly tasks: TaskOperations;
+  readonly tasks: TaskReader;
   readonly terminals: Terminals;
 }
 
@@ -324,7 +324,7 @@ interface ConnectionOperationsDeps {
   readonly audit: Audit;
   readonly links: Links;
   readonly nodeDirectory: NodeDirectory;
-  readonly tasks: TaskOperations;
+  readonly tasks: TaskReader;
 }
 
 interface ConnectOptions {

@@ -8,7 +8,8 @@ import type { Admission } from '../../../core/tasks/admission/admission.ts';
 import type { JobArrays } from '../../../core/tasks/arrays/controller/arrays.ts';
 import type { ArrayOperations } from '../../../core/tasks/arrays/controller/operations.ts';
 import type { Queue } from '../../../core/tasks/controller/queue.ts';
-import type { TaskOperations } from '../../../core/tasks/controller/tasks.ts';
+import type { TaskReader } from '../../../core/tasks/controller/task-reader.ts';
+import type { TaskSubmissions } from '../../../core/tasks/controller/task-submissions.ts';
 import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { ControllerContext } from '../../../platform/controller.ts';
@@ -31,7 +32,8 @@ export interface SlurmDeps {
   readonly granted: GrantedAccess;
   readonly notifications: { checkChannels(spec: TaskSpec): void };
   readonly queue: Queue;
-  readonly tasks: TaskOperations;
+  readonly tasks: TaskReader;
+  readonly taskSubmissions: Pick<TaskSubmissions, 'submit' | 'idFor'>;
   readonly arrays: JobArrays;
   readonly arrayOperations: () => ArrayOperations;
 }

@@ -7,7 +7,7 @@ import {
   isEnding,
   positionOfIndex,
 } from '../../../core/tasks/arrays/model/array.ts';
-import { timeOf } from '../../../core/tasks/controller/tasks.ts';
+import { timeOf } from '../../../core/tasks/controller/task-filter.ts';
 import { timedSpec } from '../../../domain/tasks/assignment.ts';
 import { newTask, type TaskRecord } from '../../../domain/tasks/records.ts';
 import { isTerminal } from '../../../domain/tasks/states.ts';

@@ -62,7 +62,7 @@ const jobFields = [
 ];
 
 export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) {
-  const { numbers, tasks, queue, context } = deps;
+  const { numbers, taskSubmissions, queue, context } = deps;
   const { caller } = call;
   // The request type is a read-only TaskSpec, and it is not modified.
   const requested = pick(input.spec as TaskSpec, jobFields);
@@ -106,7 +106,7 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
   const job = await numbers.assign({
     ...ownedBy(caller.principal),
     createdAt: context.clock.wallNow(),
-    key: tasks.idFor(caller, input.idempotency_key),
+    key: taskSubmissions.idFor(caller, input.idempotency_key),
     span: array?.span ?? 1,
     isArray,
     name: placed.name ?? '',
@@ -129,7 +129,8 @@ export async function submitJob(deps: SlurmDeps, input: Submission, call: Call) 
       ? await deps
           .arrayOperations()
           .endpoints.submit({ ...array?.fields, spec, idempotency_key: job.key }, call)
-      : ((await queue.task(job.key)) ?? (await tasks.submit(caller, spec, input.idempotency_key)));
+      : ((await queue.task(job.key)) ??
+        (await taskSubmissions.submit(caller, spec, input.idempotency_key)));
   const work = await deps.gates
     .guard(job, { ...awaited, isHeld: input.hold ?? false }, create)
     .catch((error: unknown) => {

@@ -5,7 +5,7 @@ import type { Authoriser } from '../../../cluster/access/controller.ts';
 import type { NodeDirectory } from '../../../core/nodes/controller/directory.ts';
 import type { Admission } from '../../../core/tasks/admission/admission.ts';
 import type { Queue } from '../../../core/tasks/controller/queue.ts';
-import type { TaskOperations } from '../../../core/tasks/controller/tasks.ts';
+import type { TaskReader } from '../../../core/tasks/controller/task-reader.ts';
 import { writtenVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -41,7 +41,7 @@ export interface TransferDeps extends TaskCreators {
   readonly links: Links;
   readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged' | 'leaseExpired'>;
   readonly admission: Admission;
-  readonly tasks: TaskOperations;
+  readonly tasks: TaskReader;
   readonly clock: Clock;
   readonly log: Log;
   /** Aborted when the controller stops. */

@@ -21,7 +21,7 @@ export interface AdmissionRequest {
   readonly where?: string;
   /** The project whose deployment contains the spec. */
   readonly project?: string | undefined;
-  /** `TaskOperations.resolveDependencies` has checked the caller's access to the tasks in `task_inputs`. */
+  /** `resolveDependencies` has checked the caller's access to the tasks in `task_inputs`. */
   readonly hasResolvedDependencies?: boolean;
   /** The spec is an element of a job array. */
   readonly isElement?: boolean;

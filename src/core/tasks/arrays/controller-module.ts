@@ -14,7 +14,15 @@ interface ArraysDeps {
   readonly notifications: EndNotifier;
   later(): { readonly queue: Queue; readonly arrayStorage: OutputStorage & InputStorage } & Pick<
     ArrayOperationsDeps,
-    'tasks' | 'access' | 'admission' | 'blobAccess' | 'files' | 'logs'
+    | 'tasks'
+    | 'taskSubmissions'
+    | 'taskRetries'
+    | 'taskRemovals'
+    | 'access'
+    | 'admission'
+    | 'blobAccess'
+    | 'files'
+    | 'logs'
   >;
 }
 

@@ -16,7 +16,7 @@ import type { NodeStatus } from '../../scheduler/node-status.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';
-import type { TaskOperations } from './tasks.ts';
+import type { TaskReader } from './task-reader.ts';
 
 /** A transfer slower than 1 MiB per minute is aborted, because another node may have the image. */
 const progressIntervalMs = 60_000;
@@ -39,7 +39,7 @@ interface ImagesDeps {
   readonly nodeDirectory: Pick<NodeDirectory, 'list' | 'live'>;
   readonly links: Pick<Links, 'request'>;
   readonly logs: Pick<Logs, 'receive'>;
-  readonly tasks: Pick<TaskOperations, 'find'>;
+  readonly tasks: Pick<TaskReader, 'find'>;
   readonly dispatcher: Pick<DispatcherView, 'demandFor'>;
   readonly clock: Clock;
   readonly identities: Pick<Identities, 'loginsByNode' | 'isController'>;

@@ -26,7 +26,7 @@ import {
   sections,
   taskRow,
 } from './job-rows.ts';
-import type { TaskOperations } from './tasks.ts';
+import type { TaskReader } from './task-reader.ts';
 
 /** The number of tasks in the head of a section, unless they exceed `taskReadBytesMax`. */
 export const groupedTasksMax = 500;
@@ -39,7 +39,7 @@ export interface JobFilter extends TaskFilter {
 }
 
 export interface JobListDeps {
-  readonly tasks: Pick<TaskOperations, 'records' | 'viewFor' | 'nameOfNode'>;
+  readonly tasks: Pick<TaskReader, 'records' | 'viewFor' | 'nameOfNode'>;
   readonly arrays: Pick<JobArrays, 'all' | 'progressOf' | 'unfinished'>;
   readonly dispatcher: DispatcherView;
   viewOfArray(this: void, reader: Actor, array: ArrayRecord): JobArrayView;

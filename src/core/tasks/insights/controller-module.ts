@@ -8,14 +8,14 @@ import type { NodeMetrics } from '../../nodes/controller/metrics.ts';
 import { endStateOf, type JobArrays } from '../arrays/controller/arrays.ts';
 import type { ArrayRecord } from '../arrays/model/array.ts';
 import type { Queue } from '../controller/queue.ts';
-import type { TaskOperations } from '../controller/tasks.ts';
+import type { TaskReader } from '../controller/task-reader.ts';
 import { type GraphNodeView, taskInsights } from './api.ts';
 import { connectedGraph } from './controller.ts';
 
 interface InsightsDeps {
   readonly queue: Queue;
   readonly arrays: JobArrays;
-  readonly tasks: Pick<TaskOperations, 'find'>;
+  readonly tasks: Pick<TaskReader, 'find'>;
   readonly metrics: NodeMetrics;
 }
 

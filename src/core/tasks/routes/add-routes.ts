@@ -11,11 +11,11 @@ export function addTaskRoutes(
   { app, api, stopping }: RouteContext,
   { operations }: ReturnType<typeof tasksModule>,
 ): void {
-  const { tasks, files, logs, liveTasks } = operations;
+  const { taskSubmissions, taskRetries, files, logs, liveTasks } = operations;
   taskStreams(app, liveTasks, stopping);
   internalTaskRoutes(app, operations, stopping);
   api((scope) => {
-    taskRoutes(scope, tasks);
+    taskRoutes(scope, taskSubmissions, taskRetries);
     jobSearchRoute(scope, liveTasks);
     logRoutes(scope, logs, stopping);
     outputRoutes(scope, files);

@@ -32,7 +32,7 @@ import {
   type OutputStream,
 } from '../controller/logs/log-reader.ts';
 import type { LogOperations } from '../controller/logs/logs.ts';
-import { timeOf } from '../controller/tasks.ts';
+import { timeOf } from '../controller/task-filter.ts';
 
 const LogQuery = Type.Object(
   {

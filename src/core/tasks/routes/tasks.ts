@@ -24,8 +24,9 @@ import { streamingRoutes } from '../../../platform/http/streams.ts';
 import { PolicyWarnings, Spec, Task, taskFilter } from '../api/tasks.ts';
 import type { FileOperations } from '../controller/files.ts';
 import type { LiveTaskOperations, Selection } from '../controller/live-tasks.ts';
-import type { TaskOperations } from '../controller/tasks.ts';
-import { taskFilterOf } from '../controller/tasks.ts';
+import { taskFilterOf } from '../controller/task-filter.ts';
+import type { TaskRetries } from '../controller/task-retries.ts';
+import type { TaskSubmissions } from '../controller/task-submissions.ts';
 import { TaskRetry } from '../model/retry-changes.ts';
 
 const Batch = Type.Object(
@@ -106,7 +107,7 @@ const streams = [
 /**
  * Registers the submission routes. A request repeated with its idempotency key creates no new task.
  */
-export function taskRoutes(app: App, tasks: TaskOperations): void {
+export function taskRoutes(app: App, submissions: TaskSubmissions, retries: TaskRetries): void {
   app.post(
     '/tasks',
     {
@@ -127,7 +128,7 @@ export function taskRoutes(app: App, tasks: TaskOperations): void {
       const { caller, body, headers } = request;
       return success(
         request,
-        await tasks.submit(authenticatedCaller(caller), body, headers['idempotency-key']),
+        await submissions.submit(authenticatedCaller(caller), body, headers['idempotency-key']),
       );
     },
   );
@@ -152,16 +153,16 @@ export function taskRoutes(app: App, tasks: TaskOperations): void {
     async (request, reply) => {
       reply.statusCode = 201;
       const { caller, body, headers } = request;
-      const ids = await tasks.submitBatch(
+      const ids = await submissions.submitBatch(
         authenticatedCaller(caller),
         body.tasks,
         headers['idempotency-key'],
       );
-      const warnings = tasks.policyWarnings(authenticatedCaller(caller), body.tasks);
+      const warnings = submissions.policyWarnings(authenticatedCaller(caller), body.tasks);
       return success(request, { ids, ...warnings });
     },
   );
-  retryRoute(app, tasks);
+  retryRoute(app, retries);
 }
 
 /** Registers `/stream/tasks` and `/stream/jobs`, which stream the changes to one page of a list. */
@@ -208,7 +209,7 @@ export function jobSearchRoute(app: App, live: LiveTaskOperations): void {
   });
 }
 
-function retryRoute(app: App, tasks: TaskOperations): void {
+function retryRoute(app: App, retries: TaskRetries): void {
   app.post(
     '/tasks/:id/retry',
     {
@@ -230,7 +231,7 @@ function retryRoute(app: App, tasks: TaskOperations): void {
       const { caller, params, headers } = request;
       return success(
         request,
-        await tasks.retry(
+        await retries.retry(
           authenticatedCaller(caller),
           params.id,
           headers['idempotency-key'],

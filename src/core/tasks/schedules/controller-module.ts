@@ -17,7 +17,7 @@ import { checkOwnerQuota } from '../../../platform/store/controller/collection.t
 import type { Admission } from '../admission/admission.ts';
 import type { BlobAccess } from '../controller/blob-access.ts';
 import type { Queue } from '../controller/queue.ts';
-import type { TaskOperations } from '../controller/tasks.ts';
+import type { TaskSubmissions } from '../controller/task-submissions.ts';
 import { checkCanReachController } from '../share-batches/model.ts';
 import { type ScheduleView, schedules as scheduleEndpoints } from './api.ts';
 import { findSchedule, Schedules } from './controller.ts';
@@ -37,7 +37,7 @@ interface SubmissionDeps {
   readonly access: Authoriser;
   readonly admission: Admission;
   readonly queue: Pick<Queue, 'placement' | 'checkCapacity' | 'flush' | 'wake'>;
-  readonly tasks: Pick<TaskOperations, 'policyWarnings'>;
+  readonly taskSubmissions: Pick<TaskSubmissions, 'policyWarnings'>;
   readonly blobAccess: Pick<BlobAccess, 'sizesOf'>;
   readonly secrets: { digestOf(text: string): string };
 }
@@ -63,7 +63,7 @@ export function scheduleOperations(
       'address'
     >,
 ): Operations<typeof scheduleEndpoints, Call> {
-  const { schedules, tasks, access, admission, blobAccess, clock, queue } = deps;
+  const { schedules, taskSubmissions, access, admission, blobAccess, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
     viewOf(schedule, schedules.progressOf(schedule), clock.wallNow());
   const findForUpdate = (caller: AuthenticatedCaller, id: string): ScheduleRecord => {
@@ -175,7 +175,7 @@ export function scheduleOperations(
             commit.withAuditFields({ subject: known.id }),
           )
         : await schedules.add(next, commit);
-      return { ...view(saved), ...tasks.policyWarnings(caller, [saved.spec]) };
+      return { ...view(saved), ...taskSubmissions.policyWarnings(caller, [saved.spec]) };
     },
     pause: ({ id }, call) => pause(id, true, call),
     resume: ({ id }, call) => pause(id, false, call),

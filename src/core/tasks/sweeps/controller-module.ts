@@ -12,7 +12,7 @@ import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { BlobContent, Blobs } from '../../task-files/ports/blobs.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import { type ArrayRecord, newestNamed } from '../arrays/model/array.ts';
-import type { TaskOperations } from '../controller/tasks.ts';
+import type { TaskReader } from '../controller/task-reader.ts';
 import { type SweepTableView, sweeps } from './api.ts';
 import { Runs, type RunsDeps } from './controller/runs.ts';
 import { sweepLimits } from './limits.ts';
@@ -22,7 +22,7 @@ import { columnsOf, type Run, totalsOf } from './model/table.ts';
 interface SweepsDeps extends Pick<RunsDeps, 'store' | 'dispatcher'> {
   readonly access: Authoriser;
   readonly arrays: JobArrays;
-  readonly tasks: Pick<TaskOperations, 'findAuthorised' | 'nameOfNode'>;
+  readonly tasks: Pick<TaskReader, 'findAuthorised' | 'nameOfNode'>;
   readonly blobs: Pick<Blobs, 'get'>;
   /** How long a file is kept after its last use. */
   readonly fileAgeMsMax: number;

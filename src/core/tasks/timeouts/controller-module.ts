@@ -8,14 +8,14 @@ import type { Links } from '../../../platform/link/controller/links.ts';
 import { Collection } from '../../../platform/store/controller/collection.ts';
 import type { Admission } from '../admission/admission.ts';
 import type { Queue } from '../controller/queue.ts';
-import type { TaskOperations } from '../controller/tasks.ts';
+import type { TaskReader } from '../controller/task-reader.ts';
 import { timeouts } from './api.ts';
 
 interface Deps {
   readonly queue: Pick<Queue, 'dispatcher' | 'extendTimeout' | 'placement'>;
   readonly links: Pick<Links, 'request'>;
   readonly admission: Admission;
-  readonly tasks: TaskOperations;
+  readonly tasks: TaskReader;
 }
 
 export function timeoutsModule(

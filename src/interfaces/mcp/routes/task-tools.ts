@@ -127,7 +127,7 @@ const runCommand = tool({
   input: RunInput,
   run: async (context, { wait_seconds: seconds, idempotency_key: key, ...job }) => {
     const spec = await specOf(context, job);
-    const { id } = await context.operations.tasks.submit(context.caller, spec, key);
+    const { id } = await context.operations.taskSubmissions.submit(context.caller, spec, key);
     return await waitAndReport(context, id, seconds);
   },
 });
@@ -168,7 +168,12 @@ const retryTask = tool({
   effect: 'adds',
   input: Type.Object({ task: taskField, wait_seconds: waitField, ...retryFields }, closed),
   run: async (context, { task, wait_seconds: seconds, ...changes }) => {
-    const { id } = await context.operations.tasks.retry(context.caller, task, undefined, changes);
+    const { id } = await context.operations.taskRetries.retry(
+      context.caller,
+      task,
+      undefined,
+      changes,
+    );
     return await waitAndReport(context, id, seconds);
   },
 });

@@ -4,8 +4,9 @@ import type { Api } from '../../../client/api.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import type { FileOperations } from '../../../core/tasks/controller/files.ts';
 import type { LogOperations } from '../../../core/tasks/controller/logs/logs.ts';
+import type { TaskRetries } from '../../../core/tasks/controller/task-retries.ts';
+import type { TaskSubmissions } from '../../../core/tasks/controller/task-submissions.ts';
 import { specWithoutSecrets } from '../../../core/tasks/controller/task-views.ts';
-import type { TaskOperations } from '../../../core/tasks/controller/tasks.ts';
 import type { TerminalOperations } from '../../../core/terminals/controller.ts';
 import type { MusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -54,7 +55,8 @@ export const waitField = Type.Optional(
 /** The dependencies of a tool for one request. */
 export interface ToolContext {
   readonly operations: {
-    readonly tasks: TaskOperations;
+    readonly taskSubmissions: Pick<TaskSubmissions, 'submit'>;
+    readonly taskRetries: Pick<TaskRetries, 'retry'>;
     readonly logs: LogOperations;
     readonly files: FileOperations;
     readonly terminals: TerminalOperations;

@@ -7,7 +7,7 @@ import type { Clock } from '../../../../lib/ports/clock.ts';
 import { scanElements, scanTasks } from '../../../../platform/store/controller/scan-tasks.ts';
 import type { Store } from '../../../../platform/store/ports.ts';
 import type { DispatcherView } from '../../../scheduler/view.ts';
-import type { TaskOperations } from '../../controller/tasks.ts';
+import type { TaskReader } from '../../controller/task-reader.ts';
 import type { JobArrayActivityView, JobArrayElementView } from '../api.ts';
 import {
   excerptBytesMax,
@@ -30,7 +30,7 @@ import type { ArrayStreams } from './streams.ts';
 
 interface InspectionDeps {
   readonly store: Pick<Store, 'elements' | 'tasks' | 'attempts'>;
-  readonly tasks: Pick<TaskOperations, 'view' | 'nameOfNode'>;
+  readonly tasks: Pick<TaskReader, 'view' | 'nameOfNode'>;
   readonly queue: { readonly dispatcher: DispatcherView };
   readonly clock: Clock;
   readonly arrays: { readonly streams: Pick<ArrayStreams, 'itemsAt'> };

@@ -42,14 +42,17 @@ import type { FileOperations } from '../../controller/files.ts';
 import type { LogOperations } from '../../controller/logs/logs.ts';
 import type { Queue } from '../../controller/queue.ts';
 import { restartTasks } from '../../controller/restart.ts';
-import type { TaskOperations } from '../../controller/tasks.ts';
+import type { TaskReader } from '../../controller/task-reader.ts';
+import type { TaskRemovals } from '../../controller/task-removals.ts';
+import type { TaskRetries } from '../../controller/task-retries.ts';
+import type { TaskSubmissions } from '../../controller/task-submissions.ts';
 import {
   inputReplacer,
   inputsOfAnotherUser,
   replaceableInputs,
   withRetryChanges,
 } from '../../model/retry-changes.ts';
-import { type arrays as endpoints, type JobArrayResultView, type JobArrayView } from '../api.ts';
+import type { arrays as endpoints, JobArrayResultView, JobArrayView } from '../api.ts';
 import { listedItemsMax, resultsMax } from '../limits.ts';
 import {
   type ArrayProgress,
@@ -106,7 +109,10 @@ export interface ArrayOperationsDeps {
   readonly secretBox: Pick<SecretBox, 'deriveEcKey'>;
   readonly arrays: JobArrays;
   readonly storage: InputStorage;
-  readonly tasks: TaskOperations;
+  readonly tasks: TaskReader;
+  readonly taskSubmissions: Pick<TaskSubmissions, 'policyWarnings' | 'resolveDependencies'>;
+  readonly taskRetries: Pick<TaskRetries, 'continuePipeline'>;
+  readonly taskRemovals: Pick<TaskRemovals, 'previewRemovalOfElements' | 'removeElements'>;
   readonly logs: Pick<LogOperations, 'read'>;
   readonly store: Store;
   readonly clock: Clock;
@@ -145,8 +151,8 @@ export class ArrayOperations {
   }
 
   #warnings(caller: AuthenticatedCaller, { spec, count }: Omit<ArrayRecord, 'id'>, isEach = false) {
-    const { tasks, queue } = this.#deps;
-    const all = tasks.policyWarnings(caller, [spec]).policy_warnings ?? [];
+    const { taskSubmissions, queue } = this.#deps;
+    const all = taskSubmissions.policyWarnings(caller, [spec]).policy_warnings ?? [];
     // Slurm's commands report on the shares of a job themselves.
     const maySpread = count > 1 && !isEach && submittedCommand(spec) === spec.command;
     const confined = maySpread && queue.dispatcher.singleNodeWarning(spec, caller.principal.actor);
@@ -268,11 +274,11 @@ export class ArrayOperations {
       return definitionOf(this.#deps.arrays.streams, array, index);
     },
     previewRemoval: ({ id }, { caller }) =>
-      this.#deps.tasks.previewRemovalOfElements(this.#findEnded(caller, id).id),
+      this.#deps.taskRemovals.previewRemovalOfElements(this.#findEnded(caller, id).id),
     remove: async ({ id, ...acceptance }, { caller, commit }) => {
       const array = this.#findEnded(caller, id);
       const view = this.#view(array);
-      await this.#deps.tasks.removeElements(caller, array.id, acceptance, async () => {
+      await this.#deps.taskRemovals.removeElements(caller, array.id, acceptance, async () => {
         // A retry may have started during the checks.
         await this.#deps.arrays.remove(this.#findEnded(caller, array.id), commit);
       });
@@ -329,7 +335,7 @@ export class ArrayOperations {
       };
       await this.#deps.arrays.save(retried, commit);
       await this.#deps.arrays.streams.holdUnfinished(retried);
-      await this.#deps.tasks.continuePipeline(caller, array, array.id);
+      await this.#deps.taskRetries.continuePipeline(caller, array, array.id);
       return this.#view(this.#find(id));
     },
   };
@@ -390,11 +396,11 @@ export class ArrayOperations {
     caller: AuthenticatedCaller,
     submission: Submission,
   ): Promise<Omit<ArrayRecord, 'id'>> {
-    const { admission, tasks, queue, clock } = this.#deps;
+    const { admission, taskSubmissions, queue, clock } = this.#deps;
     // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to cast.
     const requested = structuredClone(submission.spec as TaskSpec);
     const own = admission.withDefaults(requested, { caller });
-    const [spec = own] = await tasks.resolveDependencies(caller, [own]);
+    const [spec = own] = await taskSubmissions.resolveDependencies(caller, [own]);
     rejectUnsupportedSpec(spec);
     checkNumbering(submission);
     checkItems(submission.items, submission.spec.command, submission.shell);

@@ -15,7 +15,7 @@ import type { Blobs } from '../../../task-files/ports/blobs.ts';
 import type { StateEventView } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
 import type { Queue } from '../queue.ts';
-import type { TaskOperations } from '../tasks.ts';
+import type { TaskReader } from '../task-reader.ts';
 import { type Emit, type LogReadOptions, readExistingOutput, readFollowing } from './log-reader.ts';
 import { NodeStreams, type StreamCall } from './node-streams.ts';
 import { TaskWatch } from './task-watch.ts';
@@ -94,11 +94,11 @@ function tooManyReaders(): MusterError {
 /** Handlers for the log endpoints. */
 export class LogOperations {
   readonly #logs: Logs;
-  readonly #tasks: TaskOperations;
+  readonly #tasks: TaskReader;
   readonly #quota: CallerQuota;
 
   /** @param quota Limits concurrent log reads per caller. */
-  constructor(logs: Logs, tasks: TaskOperations, quota: CallerQuota) {
+  constructor(logs: Logs, tasks: TaskReader, quota: CallerQuota) {
     this.#logs = logs;
     this.#tasks = tasks;
     this.#quota = quota;

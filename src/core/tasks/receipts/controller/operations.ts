@@ -13,7 +13,7 @@ import type { Call } from '../../../../platform/controller.ts';
 import type { Operations } from '../../../../platform/http/api/endpoint.ts';
 import type { Store } from '../../../../platform/store/ports.ts';
 import { differences } from '../../../scheduler/votes.ts';
-import type { TaskOperations } from '../../controller/tasks.ts';
+import type { TaskReader } from '../../controller/task-reader.ts';
 import { noResult } from '../../model/retry-changes.ts';
 import type { receipts as endpoints, ReceiptView } from '../api.ts';
 import { verifiedEnvelope } from './signature.ts';
@@ -29,7 +29,7 @@ export interface ReceiptDeps {
   readonly access: Authoriser;
   readonly store: Store;
   readonly clock: Clock;
-  readonly tasks: TaskOperations;
+  readonly tasks: TaskReader;
   readonly enrolment: Pick<Enrolment, 'node'>;
 }
 

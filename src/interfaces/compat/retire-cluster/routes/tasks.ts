@@ -4,7 +4,8 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { OutputStreamName } from '../../../../core/tasks/api/logs.ts';
 import type { TaskView } from '../../../../core/tasks/api/tasks.ts';
 import type { LogOperations } from '../../../../core/tasks/controller/logs/logs.ts';
-import type { TaskOperations } from '../../../../core/tasks/controller/tasks.ts';
+import type { TaskRetries } from '../../../../core/tasks/controller/task-retries.ts';
+import type { TaskSubmissions } from '../../../../core/tasks/controller/task-submissions.ts';
 import { SubmitHeaders } from '../../../../core/tasks/routes/tasks.ts';
 import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { TaskSpec } from '../../../../domain/tasks/spec.ts';
@@ -28,13 +29,14 @@ import {
 import { restPageFields } from './views.ts';
 
 export interface TaskRoutesDeps {
-  readonly tasks: TaskOperations;
+  readonly taskSubmissions: Pick<TaskSubmissions, 'submit'>;
+  readonly taskRetries: Pick<TaskRetries, 'retry'>;
   readonly logs: LogOperations;
 }
 
 /** Resolves with the response body. */
 async function submitTask(
-  tasks: TaskOperations,
+  submissions: TaskRoutesDeps['taskSubmissions'],
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<object> {
@@ -51,7 +53,7 @@ async function submitTask(
       suggestion: 'send only one of them',
     });
   }
-  const task = await tasks.submit(authenticatedCaller(caller), spec, key);
+  const task = await submissions.submit(authenticatedCaller(caller), spec, key);
   reply.code(201);
   return success(request, {
     task_id: task.id,
@@ -71,7 +73,7 @@ export function addTaskRoutes(context: RouteContext, deps: TaskRoutesDeps): void
   const changing = { schema: { ...submitting, params: IdParams } };
   context.api((app) => {
     app.post('/tasks', { schema: submitting }, (request, reply) =>
-      submitTask(deps.tasks, request, reply),
+      submitTask(deps.taskSubmissions, request, reply),
     );
     app.get('/tasks', { schema: { ...schema, querystring: ListQuery } }, async (request, reply) => {
       const { status, task_type: name, device_id: node, ...page } = request.query;
@@ -91,7 +93,9 @@ export function addTaskRoutes(context: RouteContext, deps: TaskRoutesDeps): void
     app.post('/tasks/:id/retry', changing, async (request) =>
       success(
         request,
-        statusOf(await deps.tasks.retry(authenticatedCaller(request.caller), request.params.id)),
+        statusOf(
+          await deps.taskRetries.retry(authenticatedCaller(request.caller), request.params.id),
+        ),
       ),
     );
     app.get('/tasks/types', { schema }, async (request) =>
