@@ -4,9 +4,9 @@ import type { ControllerContext, ControllerModule } from '../../../platform/cont
 import type { Blobs } from '../../task-files/ports/blobs.ts';
 import type { Queue } from '../controller/queue.ts';
 import { arrays as arrayEndpoints } from './api.ts';
-import type { EndNotifier } from './controller/arrays.ts';
 import { JobArrays } from './controller/arrays.ts';
 import { ArrayOperations, type ArrayOperationsDeps } from './controller/operations.ts';
+import type { EndNotifier } from './controller/reconciler.ts';
 import type { InputStorage } from './controller/streams.ts';
 import type { OutputStorage } from './controller/throttle.ts';
 

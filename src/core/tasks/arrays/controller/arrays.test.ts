@@ -105,7 +105,7 @@ async function openArrays(store: MemoryStore, node: FakeNode) {
   const arrays = new JobArrays(store, () => queue.wake());
   const schedules = new Schedules(store, clock, () => queue.wake());
   const random = createSystemRandom();
-  const reconcilers = [arrays, schedules];
+  const reconcilers = [arrays.reconciler, schedules];
   const scheduler = createScheduler({ store, clock, random, reconcilers, failed: () => {} });
   const queue: Queue = scheduler.queue;
   await arrays.start();
@@ -338,7 +338,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
       queueCapacityFor(Number.POSITIVE_INFINITY),
     );
     const changed = { haveNodesChanged: true, changedGroups: noChangedGroups(), slotBudget };
-    return [schedules, arrays, services].map((one) => {
+    return [schedules, arrays.reconciler, services].map((one) => {
       const { steps, start } = one.reconcile(at, tasks.view, changed);
       for (const step of steps) step.apply();
       const made = start.map((member, index) =>

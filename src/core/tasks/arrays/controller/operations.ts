@@ -59,6 +59,7 @@ import {
   type ArrayRecord,
   elapsedMsOf,
   elementSpec,
+  endStateOf,
   filesBy,
   indexOf,
   isEnding,
@@ -72,7 +73,7 @@ import { nodeTotalsOf } from '../model/node-totals.ts';
 import { hasPlaceholder } from '../model/placeholders.ts';
 import type { ArrayItem } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
-import { endStateOf, type JobArrays } from './arrays.ts';
+import type { JobArrays } from './arrays.ts';
 import { definitionOf } from './definition.ts';
 import { checkItems, ElementChecks } from './element-checks.ts';
 import { listElements, readActivity } from './inspection.ts';

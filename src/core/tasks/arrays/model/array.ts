@@ -149,6 +149,19 @@ export function isEnding(array: ArrayRecord, progress: ArrayProgress): boolean {
   return isCancelled || (array.failFast && progress.failed > 0);
 }
 
+/** Returns the final state of an array that has ended. */
+export function endStateOf(
+  { cancelReason, count }: ArrayRecord,
+  { done, failed }: ArrayProgress,
+): 'completed' | 'failed' | 'cancelled' {
+  if (done === count) return 'completed';
+  return failed > 0 && cancelReason === null ? 'failed' : 'cancelled';
+}
+
+export function hasOutputs({ spec }: ArrayRecord): boolean {
+  return Boolean(spec.outputs ?? spec.output_changes);
+}
+
 /**
  * Whether the array is still waiting for its dependencies. Until they are satisfied, only the first
  * element has a task, which waits for them. Once that task may run, `isOpen` is set and the other
