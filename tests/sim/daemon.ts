@@ -2,11 +2,11 @@
 
 import { features } from '../../src/core/scheduler/placement/demand.ts';
 import { defaultPolicy } from '../../src/core/scheduler/placement/node-policy.ts';
-import {
-  Executor,
-  type ExecutorCommand,
-  type ExecutorInput,
-} from '../../src/core/worker/model/executor.ts';
+import { Executor } from '../../src/core/worker/model/executor.ts';
+import type {
+  ExecutorCommand,
+  ExecutorInput,
+} from '../../src/core/worker/model/executor-protocol.ts';
 import type { NodePolicy } from '../../src/domain/nodes/policy.ts';
 import type { Assignment } from '../../src/domain/tasks/assignment.ts';
 import type { Readiness } from '../../src/domain/tasks/outcome.ts';

@@ -353,7 +353,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a worker accepts more than its capacity',
-    file: executor,
+    file: 'src/core/worker/model/reservations.ts',
     from: "if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';",
     to: '',
   },

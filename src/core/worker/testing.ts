@@ -7,12 +7,9 @@ import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import { assignDraft, cancelDraft, type Signal } from '../scheduler/outbox.ts';
 import { defaultPolicy } from '../scheduler/placement/node-policy.ts';
 import { failure, message, newRecord, success } from '../scheduler/testing/cluster.ts';
-import {
-  type CurrentLending,
-  Executor,
-  type ExecutorCommand,
-  type ExecutorInput,
-} from './model/executor.ts';
+import { Executor } from './model/executor.ts';
+import type { ExecutorCommand, ExecutorInput } from './model/executor-protocol.ts';
+import type { CurrentLending } from './model/lending.ts';
 
 /** An executor with a fake clock, and helpers for controller and driver events. */
 export class TestWorker {

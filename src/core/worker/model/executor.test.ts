@@ -7,7 +7,8 @@ import { assignDraft } from '../../scheduler/outbox.ts';
 import { defaultPolicy } from '../../scheduler/placement/node-policy.ts';
 import { message, newRecord, success } from '../../scheduler/testing/cluster.ts';
 import { TestWorker } from '../testing.ts';
-import { Executor, type Lending } from './executor.ts';
+import { Executor } from './executor.ts';
+import type { Lending } from './lending.ts';
 
 test('an assignment is launched, reported and retired', () => {
   const worker = new TestWorker();

@@ -15,24 +15,10 @@
  * two attempts never use one volume at the same time.
  */
 
-import type { CloseAction } from '../../../domain/nodes/lending-rules.ts';
-import type { NodePolicy } from '../../../domain/nodes/policy.ts';
-import type { Resources } from '../../../domain/nodes/resources.ts';
-import { formatLevels, type IsolationLevel } from '../../../domain/runtimes/isolation.ts';
 import { type Assignment, timedSpec } from '../../../domain/tasks/assignment.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
-import {
-  type AttemptOutcome,
-  type AttemptReasonCode,
-  describeExit,
-  type OutputTail,
-  refusalForVolumes,
-} from '../../../domain/tasks/outcome.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { accessConflicts } from '../../../domain/tasks/storage-spec.ts';
 import { defaultTiming, leaseExtensionMs, type Timing } from '../../../domain/tasks/timing.ts';
 import { formatDuration } from '../../../lib/duration.ts';
-import { parseTraceContext } from '../../../lib/request-context.ts';
 import type {
   DataOf,
   LinkMessage,
@@ -41,7 +27,6 @@ import type {
 import { lossCountResetMs } from '../../scheduler/active-tasks.ts';
 import { serviceBackOffMs } from '../../scheduler/after-attempt.ts';
 import {
-  type AttemptResult,
   attemptResult,
   type Ending,
   isUnfinished,
@@ -49,94 +34,29 @@ import {
   type ResultStatus,
 } from '../../scheduler/attempt-result.ts';
 import type { Signal } from '../../scheduler/outbox.ts';
-import {
-  addResources,
-  noResources,
-  subtractResources,
-} from '../../scheduler/placement/candidate.ts';
 import { lentRule, usesHost } from '../../scheduler/placement/container-demand.ts';
-import { type Demand, demandOf, engineRule } from '../../scheduler/placement/demand.ts';
+import type { Demand } from '../../scheduler/placement/demand.ts';
+import { assignmentOf, demandOfAssignment } from './assignments.ts';
 import {
-  type GpuReservation,
-  GpuReservations,
-} from '../../scheduler/placement/gpu-reservations.ts';
-import { consentRefusal, providesPackages } from '../../scheduler/placement/isolation-gap.ts';
-import { networkRefusal, roleRefusal } from '../../scheduler/placement/node-policy.ts';
-import {
-  blockedRetryMs,
-  canRestartLocally,
-  type LocalReplicaStatus,
-  offlineMsMin,
-} from './local-restart.ts';
+  registeredAttempt,
+  replicaStatus,
+  reportedOutcome,
+  reportedPhase,
+  unpreparedOutcome,
+} from './attempt-status.ts';
+import type { ExecutorCommand, ExecutorInput } from './executor-protocol.ts';
+import type { CurrentLending, Lending } from './lending.ts';
+import { blockedRetryMs, type LocalReplicaStatus, offlineMsMin } from './local-restart.ts';
+import { rejectionReason, shutdownReason, volumeUsers } from './rejection.ts';
+import { Reservations } from './reservations.ts';
 import { nextToStop, staysDuringReboot } from './stop-order.ts';
-
-const shutdownReason = 'the node is shutting down';
-
-type Phase = 'starting' | 'running' | 'exited' | 'ended';
+import { isExclusive, mayRun, newTrackedAttempt, type TrackedAttempt } from './tracked-attempt.ts';
 
 /**
  * Delay before sending `task_accepted`, as a fraction of the resend interval, like TCP's delayed
  * ACK. Most attempts start within that time, and their `task_progress` message implies acceptance.
  */
 const acceptDelayFraction = 1 / 10;
-
-interface TrackedAttempt {
-  assignment: Assignment;
-  readonly demand: Demand;
-  phase: Phase;
-  /** Whether the attempt runs, but is still reported as `starting`. See the `started` input. */
-  isConcealed: boolean;
-  /** Why the attempt is being stopped, or null if it is not. See `attemptResult`. */
-  ending: Ending | null;
-  hasReceivedSigterm?: boolean;
-  /** When its first process started. */
-  firstStartMs?: number;
-  /** See `Ending.setupMs`. */
-  setupMs?: number;
-  /**
-   * When to send `task_accepted`. Infinity once it, or a message that implies it, has been sent.
-   */
-  acceptAtMs: number;
-  /** When to send SIGKILL. Infinity if the attempt is not being stopped. */
-  killAtMs: number;
-  timeoutAtMs: number;
-  /** Remaining timeout while the attempt is paused, or null if it is not paused. */
-  timeoutLeftMs: number | null;
-  /** Whether the controller has superseded this attempt or never assigned it, so that nothing is reported. */
-  stale: boolean;
-  result: AttemptResult | null;
-  /** Whether the result has been replaced with a minimal one that any controller can parse. */
-  isMinimalResult: boolean;
-  /** Whether the attempt is being stopped because its health check has failed. */
-  isUnhealthy?: boolean;
-  /** Whether the attempt is being given back before its command has been launched. */
-  isRecalled?: boolean;
-  /** See the input `detached`. The attempt has a result, and reserves nothing. */
-  isDetached?: boolean;
-  /** When to send the result again. */
-  resendAtMs: number;
-  /** Whether the node restarts the attempt if it ends while there is no controller. */
-  isRestartable: boolean;
-  restarts: number;
-  /** Number of restarts since the last long run. It determines the backoff. */
-  recentRestarts: number;
-  /** When the backoff of an ended attempt is over. */
-  restartAtMs: number;
-  /** Why the last restart that was due could not be admitted, or null. */
-  restartBlocker: string | null;
-}
-
-/**
- * The resources and capabilities that this worker offers. It rejects any assignment that exceeds
- * them.
- */
-export interface Lending extends CurrentLending {
-  readonly drivers: ReadonlySet<string>;
-  readonly isolationLevels: ReadonlySet<IsolationLevel>;
-  readonly policy: NodePolicy;
-  /** The owner's limit on the grace period between SIGTERM and SIGKILL. Absent means no limit. */
-  readonly graceMsMax?: number;
-}
 
 /**
  * Tracks the attempts on one worker, without I/O. Pass events to `handle`, send a `tick` at
@@ -154,10 +74,7 @@ export class Executor {
    * the first rejection.
    */
   readonly #rejected = new Map<string, DataOf<'task_rejected'>>();
-  #reserved: Resources = noResources;
-  /** The number of attempts in each bundle that have not ended. */
-  readonly #bundles = new Map<string, number>();
-  readonly #gpus = new GpuReservations();
+  readonly #reservations = new Reservations();
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
   /** Since when the node has had no controller. Infinity while it has one. */
   #offlineSinceMs = Number.POSITIVE_INFINITY;
@@ -175,21 +92,8 @@ export class Executor {
    */
   attempts(): DataOf<'register'>['attempts'] {
     const attempts: DataOf<'register'>['attempts'] = [];
-    for (const tracked of this.#tracked.values()) {
-      const { assignment, stale, restarts } = tracked;
-      const { taskId, attempt, gpus } = assignment;
-      const phase = reportedPhase(tracked);
-      const state = tracked.isDetached ? 'ended' : phase === 'exited' ? 'running' : phase;
-      const gpuFields = gpus === undefined ? {} : { gpus: [...gpus] };
-      if (!stale)
-        attempts.push({
-          task_id: taskId,
-          attempt,
-          state,
-          ...gpuFields,
-          ...(restarts > 0 && { restarts }),
-        });
-    }
+    for (const tracked of this.#tracked.values())
+      if (!tracked.stale) attempts.push(registeredAttempt(tracked));
     for (const { taskId, attempt } of this.#waiting.values()) {
       attempts.push({ task_id: taskId, attempt, state: 'starting' });
     }
@@ -376,7 +280,7 @@ export class Executor {
   #message(nowMs: number, message: LinkMessage): void {
     switch (message.message_type) {
       case 'task_assign':
-        return this.#assigned(nowMs, message);
+        return this.#assigned(nowMs, assignmentOf(message.data));
       case 'task_cancel':
         return this.#cancelled(nowMs, message.data);
       case 'task_preempt':
@@ -396,44 +300,7 @@ export class Executor {
     }
   }
 
-  #assigned(nowMs: number, message: Extract<LinkMessage, { message_type: 'task_assign' }>): void {
-    const { task } = message.data;
-    // The controller validated the spec at submission, and the control link authenticates the
-    // controller.
-    const spec = { ...(task.payload as TaskSpec), env: task.environment };
-    const trace = parseTraceContext(task.traceparent, task.tracestate);
-    const assignment = {
-      taskId: task.task_id,
-      attempt: task.attempt,
-      spec,
-      leaseMs: task.lease_ms,
-      ...(task.timeout !== null &&
-        task.timeout > (spec.timeout_ms ?? Infinity) && { extendedTimeoutMs: task.timeout }),
-      ...(task.gpus === undefined ? {} : { gpus: task.gpus }),
-      ...(task.account === undefined ? {} : { account: task.account }),
-      ...(task.has_host_network && { hasHostNetwork: true }),
-      ...(task.share_rights && { shareRights: task.share_rights }),
-      ...(task.is_untrusted && { isUntrusted: true }),
-      ...(task.series !== undefined && { series: task.series }),
-      ...(task.own_inputs && { ownInputs: task.own_inputs }),
-      ...(task.service_id !== undefined && { serviceId: task.service_id }),
-      ...(task.bundle !== undefined && { bundle: task.bundle }),
-      ...(task.bundle_wait_ms && { bundleWaitMs: task.bundle_wait_ms }),
-      ...(task.interruption && { interruption: task.interruption }),
-      ...(task.given_back && { givenBack: task.given_back }),
-      ...(task.role === undefined ? {} : { role: task.role }),
-      ...(task.host_paths && { hostPaths: task.host_paths }),
-      ...(task.existing_volumes && { existingVolumes: task.existing_volumes }),
-      ...(task.request_id !== undefined && { requestId: task.request_id }),
-      ...(task.rendezvous && {
-        rendezvous: {
-          ...task.rendezvous,
-          addresses: [...task.rendezvous.addresses],
-          names: [...task.rendezvous.names],
-        },
-      }),
-      ...(trace && { trace }),
-    };
+  #assigned(nowMs: number, assignment: Assignment): void {
     const rejected = this.#rejected.get(assignment.taskId);
     if (rejected?.attempt === assignment.attempt) return this.#sendRejection(rejected);
     if ((this.#waiting.get(assignment.taskId)?.attempt ?? 0) > assignment.attempt) return;
@@ -451,13 +318,13 @@ export class Executor {
 
   #admit(nowMs: number, assignment: Assignment): void {
     const demand = demandOfAssignment(assignment);
-    const users = demand.volumes.flatMap((name) => this.#usersOf(name, demand));
+    const users = demand.volumes.flatMap((name) => volumeUsers(this.#tracked, name, demand));
     // Rejections would count as failures of a new version, although the volume is about to be free.
     if (users.length > 0 && users.every(({ ending }) => ending !== null))
       return void this.#waiting.set(assignment.taskId, assignment);
     this.#waiting.delete(assignment.taskId);
-    const rejectionReason = this.#rejectionReason(nowMs, demand, assignment);
-    if (rejectionReason !== null) return this.#reject(assignment, rejectionReason);
+    const refusal = this.#rejectionReason(nowMs, demand, assignment);
+    if (refusal !== null) return this.#reject(assignment, refusal);
     this.#track(assignment, demand).acceptAtMs =
       nowMs + this.#timing.resendMs * acceptDelayFraction;
     this.#commands.push({ type: 'launch', assignment });
@@ -547,90 +414,25 @@ export class Executor {
   }
 
   #track(assignment: Assignment, demand: Demand): TrackedAttempt {
-    const tracked: TrackedAttempt = {
-      assignment,
-      demand,
-      phase: 'starting',
-      isConcealed: false,
-      ending: null,
-      acceptAtMs: Number.POSITIVE_INFINITY,
-      killAtMs: Number.POSITIVE_INFINITY,
-      timeoutAtMs: Number.POSITIVE_INFINITY,
-      timeoutLeftMs: null,
-      stale: assignment.isNodeJob === true,
-      result: null,
-      isMinimalResult: false,
-      resendAtMs: Number.POSITIVE_INFINITY,
-      isRestartable: canRestartLocally(assignment.spec),
-      restarts: 0,
-      recentRestarts: 0,
-      restartAtMs: Number.POSITIVE_INFINITY,
-      restartBlocker: null,
-    };
+    const tracked = newTrackedAttempt(assignment, demand);
     this.#tracked.set(assignment.taskId, tracked);
-    if (this.#countInBundle(assignment, 1) === 1)
-      this.#reserved = addResources(this.#reserved, demand.resources);
-    this.#gpus.reserve(assignment.taskId, gpuReservation(assignment, demand));
+    this.#reservations.reserve(assignment, demand);
     return tracked;
   }
 
   #release({ assignment, demand }: TrackedAttempt): void {
-    if (this.#countInBundle(assignment, -1) <= 0)
-      this.#reserved = subtractResources(this.#reserved, demand.resources);
-    this.#gpus.release(assignment.taskId);
-  }
-
-  /** Returns the new number of attempts in the bundle, or `change` for an attempt without one. */
-  #countInBundle({ bundle }: Assignment, change: 1 | -1): number {
-    if (bundle === undefined) return change;
-    const count = (this.#bundles.get(bundle) ?? 0) + change;
-    if (count > 0) this.#bundles.set(bundle, count);
-    else this.#bundles.delete(bundle);
-    return count;
+    this.#reservations.release(assignment, demand);
   }
 
   #rejectionReason(nowMs: number, demand: Demand, assignment: Assignment): string | null {
-    const { spec, gpus = [] } = assignment;
-    const { resources, driver, isolationLevels: needed } = demand;
-    const { capacity, closedReason, drivers, isolationLevels, policy } = this.#lending;
-    if (this.#isStoppingAll) return shutdownReason;
-    if (closedReason !== null) return closedReason;
-    if (this.#lending.isLent && usesHost(spec)) return lentRule;
-    if (isolationLevels.size === 0) return 'the node offers no isolation level';
-    const isReserved = this.#bundles.has(assignment.bundle);
-    const total = isReserved ? noResources : addResources(this.#reserved, resources);
-    if (total.milliCpus > capacity.milliCpus) return 'not enough free CPUs';
-    if (total.memoryBytes > capacity.memoryBytes) return 'not enough free memory';
-    if (gpus.length < (demand.gpus?.count ?? 0)) return 'too few GPUs were assigned';
-    if (this.#gpus.conflictsWith(gpuReservation(assignment, demand)))
-      return 'the assigned GPUs are in use';
-    const busyVolume = demand.volumes.find((name) => this.#usersOf(name, demand).length > 0);
-    if (busyVolume !== undefined) return `volume ${busyVolume} is still in use on the node`;
-    if (!drivers.has(driver)) return `driver ${driver} is not available`;
-    if (isolationLevels.size === 0) return 'the node cannot run commands at the moment';
-    if (needed?.length === 0) return engineRule;
-    if (needed && !needed.some((level) => isolationLevels.has(level))) {
-      return `isolation level ${formatLevels(needed, ' or ')} is not available`;
-    }
-    if (spec.packages && !providesPackages(this.#lending)) return 'packages need a sandbox';
-    if (spec.on_disconnect === 'exclusive' && this.#leaseUntilMs <= nowMs) {
-      return 'the node holds no lease';
-    }
-    return (
-      consentRefusal(this.#lending, demand) ??
-      roleRefusal(policy, demand.role) ??
-      networkRefusal(policy, isolationLevels, demand)
-    );
-  }
-
-  /** The controller does not track the volumes of orphans, or of superseded attempts that are stopping. */
-  #usersOf(name: string, { volumeAccess }: Demand): readonly TrackedAttempt[] {
-    return [...this.#tracked.values()].filter(
-      (one) =>
-        mayRun(one) &&
-        one.demand.volumes.includes(name) &&
-        accessConflicts(one.demand.volumeAccess, volumeAccess),
-    );
+    const state = {
+      lending: this.#lending,
+      reservations: this.#reservations,
+      attempts: this.#tracked,
+      hasLease: this.#leaseUntilMs > nowMs,
+      isStoppingAll: this.#isStoppingAll,
+    };
+    return rejectionReason(state, assignment, demand);
   }
 
   /**
@@ -757,18 +559,7 @@ export class Executor {
     const returnReason = isGivenBack ? reason : this.#lending.closedReason;
     if (tracked && lost && returnReason !== null)
       tracked.ending ??= { status: 'returned', reason: returnReason };
-    const outcome = {
-      exit_code: null,
-      execution_ms: 0,
-      reason,
-      ...(input.reasonCode && { reason_code: input.reasonCode }),
-      ...(input.stderr && { stderr: input.stderr }),
-      ...(input.suggestion && { suggestion: input.suggestion }),
-      ...(isGivenBack && { reason_code: 'given_back' satisfies AttemptReasonCode }),
-      ...(input.volumePaths && refusalForVolumes(input.volumePaths)),
-      ...(input.wasNeverLaunched && { never_launched: true }),
-    };
-    this.#ended(nowMs, { ...input, outcome, interrupted: lost });
+    this.#ended(nowMs, { ...input, outcome: unpreparedOutcome(input), interrupted: lost });
   }
 
   #exited(input: Extract<ExecutorInput, { type: 'exited' }>): void {
@@ -1017,227 +808,3 @@ export class Executor {
     this.#commands.push({ type: 'send', draft });
   }
 }
-
-function demandOfAssignment({
-  spec,
-  account = '',
-  role = 'submitter',
-  hasHostNetwork = false,
-}: Assignment): Demand {
-  return demandOf(spec, null, { account, role, hasHostNetwork });
-}
-
-/** Adds the reason for which the node has stopped the attempt. */
-function reportedOutcome(
-  {
-    ending,
-    isUnhealthy,
-    isRecalled,
-  }: Pick<TrackedAttempt, 'ending' | 'isUnhealthy' | 'isRecalled'>,
-  outcome: AttemptOutcome,
-): AttemptOutcome {
-  if (ending === null) return outcome;
-  if (isUnhealthy) return { ...outcome, reason_code: 'unhealthy' satisfies AttemptReasonCode };
-  if (!isRecalled) return outcome;
-  const code = 'given_back' satisfies AttemptReasonCode;
-  return { exit_code: null, execution_ms: 0, reason_code: code, never_launched: true };
-}
-
-function reportedPhase({ phase, isConcealed }: TrackedAttempt): Phase {
-  return phase === 'running' && isConcealed ? 'starting' : phase;
-}
-
-function replicaStatus(tracked: TrackedAttempt): LocalReplicaStatus {
-  const { assignment, restarts, ending, result, isRestartable, restartBlocker } = tracked;
-  const phase = reportedPhase(tracked);
-  if (result === null) {
-    const isUp = ending === null && (phase === 'starting' || phase === 'running');
-    return {
-      assignment,
-      restarts,
-      state: isUp ? phase : 'stopping',
-      reason: ending?.reason ?? null,
-    };
-  }
-  const reason = restartBlocker ?? result.result.reason ?? describeExit(result.result);
-  return { assignment, restarts, state: isRestartable ? 'waiting' : 'stopped', reason };
-}
-
-function gpuReservation({ gpus = [] }: Assignment, demand: Demand): GpuReservation {
-  return { uuids: gpus, memoryBytes: demand.gpus?.memoryBytes ?? null };
-}
-
-/** Whether the attempt has a process or is about to start one. */
-function mayRun({ phase }: TrackedAttempt): boolean {
-  return phase === 'starting' || phase === 'running';
-}
-
-function isExclusive(tracked: TrackedAttempt): boolean {
-  return tracked.assignment.spec.on_disconnect === 'exclusive';
-}
-
-/** What this machine's owner currently lends to the cluster. */
-export interface CurrentLending {
-  readonly isLent?: boolean;
-  readonly capacity: Resources;
-  /** Why the node accepts no new attempts, or null if it accepts them. */
-  readonly closedReason: string | null;
-  /** What happens to running attempts while the owner is not lending the machine. */
-  readonly whenClosed: CloseAction;
-}
-
-/** Events that the executor handles. Times are monotonic ms. */
-export type ExecutorInput =
-  /** An attempt that the previous daemon launched, found after a restart. */
-  | {
-      readonly type: 'adopted';
-      readonly assignment: Assignment;
-      /** The restarts so far. Absent if the node has not saved the attempt for a restart. */
-      readonly restarts?: number;
-      /** The argument of the attempt's `save_ending` command, if there was one. */
-      readonly ending?: Ending;
-    }
-  | { readonly type: 'message'; readonly message: LinkMessage }
-  /** The controller responded to a `register` or heartbeat message that was sent at `sentMs`. */
-  | { readonly type: 'lease'; readonly sentMs: number }
-  | {
-      readonly type: 'started';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly startedAtWallMs: number;
-      /**
-       * Run time so far, excluding pauses. Greater than 0 if a previous daemon started the process.
-       */
-      readonly runningForMs: number;
-      /** Whether a previous daemon paused the process. */
-      readonly isPaused?: boolean;
-      /** Whether the process is a setup command. The timeout, the lease and the lending rules apply to it. */
-      readonly isInit?: boolean;
-      /** Whether that start is not reported to the controller, so that no request or terminal reaches it. */
-      readonly isConcealed?: boolean;
-    }
-  /** The inputs could not be fetched, or the process could not be started. */
-  | {
-      readonly type: 'unprepared';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly reason: string;
-      readonly reasonCode?: AttemptReasonCode | undefined;
-      readonly suggestion?: string | undefined;
-      /** The log of the step that has failed. */
-      readonly stderr?: OutputTail | undefined;
-      /** The `VOLUME` paths of the image that have no storage, if that is the cause. */
-      readonly volumePaths?: readonly string[] | undefined;
-      /** Whether no command of the attempt has run. Absent if that is unknown, as after a restart. */
-      readonly wasNeverLaunched?: boolean;
-      /** Whether the driver has taken the attempt out of its bundle's queue. */
-      readonly isGivenBack?: boolean;
-      readonly lost: boolean;
-    }
-  /** The controller has sent `task_recall`, and the task's own command has not been launched. */
-  | {
-      readonly type: 'recalled';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly reason: string;
-    }
-  /**
-   * The attempt is no longer needed here, but its setup command may finish, so that later tasks find its
-   * environment. A slow node would otherwise begin every build again, and never take part.
-   */
-  | {
-      readonly type: 'detached';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly ending: Ending;
-    }
-  /** A `pause` or `resume` command has failed. */
-  | {
-      readonly type: 'pause_failed';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly reason: string;
-    }
-  /** The process is running but has failed its health check. */
-  | {
-      readonly type: 'unhealthy';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly reason: string;
-    }
-  /**
-   * The process tree has exited and outputs are being stored. Timeouts, leases and signals stop
-   * applying.
-   */
-  | {
-      readonly type: 'exited';
-      readonly taskId: string;
-      readonly attempt: number;
-      /** It had exited before the node tried to stop it, so its result stands. */
-      readonly wasUnsignalled?: boolean;
-    }
-  /** The outputs are stored. `interrupted` means that it is not known how the process ended. */
-  | {
-      readonly type: 'ended';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly outcome: AttemptOutcome;
-      readonly interrupted: boolean;
-    }
-  | { readonly type: 'connected' }
-  /** The control link has closed, or the daemon has started and has not connected yet. */
-  | { readonly type: 'disconnected' }
-  /** A client needs the last replica of a sleeping service. It starts only while there is no controller. */
-  | { readonly type: 'wake'; readonly assignment: Assignment }
-  /** Stops a replica that the node has woken. */
-  | { readonly type: 'sleep'; readonly taskId: string; readonly attempt: number }
-  /** The node is being stopped together with its workloads. */
-  | { readonly type: 'shutdown' }
-  /** Stops the next attempts before the machine shuts down. Repeat it until `awaited` is null. */
-  | { readonly type: 'stop_all'; readonly isOrdered: boolean }
-  | { readonly type: 'lent'; readonly lent: CurrentLending }
-  | { readonly type: 'tick' };
-
-/** Commands for the worker. Those for one attempt must be executed in order. */
-export type ExecutorCommand =
-  | {
-      readonly type: 'launch';
-      readonly assignment: Assignment;
-      /** The number of this restart. Absent for the first launch. */
-      readonly restarts?: number;
-    }
-  /** Delete the saved replica, so that it does not start again after a reboot. */
-  | { readonly type: 'keep_stopped'; readonly taskId: string; readonly attempt: number }
-  | {
-      readonly type: 'signal';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly signal: Signal;
-      /** Present with the first signal. */
-      readonly ending?: Ending;
-    }
-  /** Persist why the attempt is stopping, so that a later daemon does not mistake its exit for a success. */
-  | {
-      readonly type: 'save_ending';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly ending: Ending;
-    }
-  /** Give back the attempt if it still waits in its bundle. */
-  | { readonly type: 'give_back'; readonly taskId: string; readonly attempt: number }
-  /** Pause or resume the attempt's processes. */
-  | {
-      readonly type: 'pause' | 'resume';
-      readonly taskId: string;
-      readonly attempt: number;
-    }
-  /** The executor is finished with the attempt, so its directory moves to the history. */
-  | { readonly type: 'retire'; readonly taskId: string; readonly attempt: number }
-  /** Extend the time for which the runner lets the process run without the daemon. */
-  | {
-      readonly type: 'renew';
-      readonly taskId: string;
-      readonly attempt: number;
-      readonly remainingMs: number;
-    }
-  | { readonly type: 'send'; readonly draft: OutgoingMessage };

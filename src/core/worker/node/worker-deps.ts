@@ -16,8 +16,8 @@ import type { ControllerFiles } from '../../../platform/link/ports.ts';
 import type { GpuProbe, SharedPath, SharedPathRequest } from '../../nodes/inventory/ports.ts';
 import type { AttemptDirectories, ReadLog } from '../../task-files/ports/attempt-directories.ts';
 import type { WorkFiles } from '../../task-files/ports/work-files.ts';
-import type { Lending } from '../model/executor.ts';
 import type { FrozenAttempts } from '../model/frozen-attempts.ts';
+import type { Lending } from '../model/lending.ts';
 import type { ReplicaStore } from '../ports.ts';
 import type { AttemptHook } from './attempt-hook.ts';
 

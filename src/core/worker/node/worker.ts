@@ -45,7 +45,9 @@ import type {
   RetainedParts,
   UnfinishedAttempt,
 } from '../../task-files/ports/attempt-directories.ts';
-import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
+import { Executor } from '../model/executor.ts';
+import type { ExecutorCommand } from '../model/executor-protocol.ts';
+import type { CurrentLending } from '../model/lending.ts';
 import {
   canRestartLocally,
   fetchedValues,
