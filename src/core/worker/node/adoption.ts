@@ -1,5 +1,6 @@
 /** Takes over the attempts and the saved replicas of a previous daemon. */
 
+import type { AttemptKey } from '../../../execution/ports.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { UnfinishedAttempt } from '../../task-files/ports/attempt-directories.ts';
 import type { SavedReplica } from '../model/local-restart.ts';
@@ -10,7 +11,7 @@ import type { OutcomeCollector } from './outcome-collector.ts';
 import type { SavedReplicas } from './saved-replicas.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
-type Deps = Pick<WorkerDeps, 'driver'>;
+type Deps = Pick<WorkerDeps, 'directories' | 'driver'>;
 
 interface Parts {
   readonly attempts: Pick<ActiveAttempts, 'track' | 'find' | 'ofTask' | 'viewOf' | 'setServing'>;
@@ -37,8 +38,12 @@ export class Adoption {
     this.#outcomes = parts.outcomes;
   }
 
-  async adopt(found: UnfinishedAttempt): Promise<void> {
-    const { driver } = this.#deps;
+  /** @param all Every attempt that the previous daemon has left, in any order. */
+  async adopt(found: UnfinishedAttempt, all: readonly UnfinishedAttempt[]): Promise<void> {
+    const { directories, driver } = this.#deps;
+    // The next attempt of a task starts while the directory of the ended one is still being retired.
+    if (all.some((other) => supersedes(other.assignment, found.assignment)))
+      return await directories.retire(keyOf(found.assignment), { output: true, work: false });
     const { directory, pauses, ending } = found;
     const { extendedTimeoutMs } = pauses;
     const assignment = { ...found.assignment, ...(extendedTimeoutMs && { extendedTimeoutMs }) };
@@ -97,4 +102,8 @@ export class Adoption {
       lost: true,
     });
   }
+}
+
+function supersedes(newer: AttemptKey, older: AttemptKey): boolean {
+  return newer.taskId === older.taskId && newer.attempt > older.attempt;
 }

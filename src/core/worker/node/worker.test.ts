@@ -407,6 +407,16 @@ test('an adopted attempt is not prepared again, and keeps serving requests', asy
   assert.deepEqual(rig.results(), [['completed', undefined]]);
 });
 
+for (const order of ['before', 'after'])
+  test(`a superseded attempt that is found ${order} its successor is retired`, async (t) => {
+    const assignment = { ...leftBehind.assignment, attempt: 2 };
+    const found = [leftBehind, { ...leftBehind, assignment, directory: '/t.2' }];
+    const rig = await startWorker(t, {}, order === 'before' ? found : found.toReversed());
+    assert.equal(rig.worker.find(assignment)?.directory, '/t.2');
+    assert.deepEqual(rig.retired, [{ output: true, work: false }]);
+    assert.deepEqual(rig.calls(), ['a.adopt', 'b.adopt', 'adopt']);
+  });
+
 test('an attempt that a hook cannot adopt is killed and lost', async (t) => {
   const adopt = () => Promise.reject(new MusterError('UNAVAILABLE', 'cannot resume'));
   const rig = await startWorker(t, { a: { adopt } }, [leftBehind]);

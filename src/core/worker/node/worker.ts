@@ -112,8 +112,9 @@ export class Worker {
       log.warn('driver capabilities are limited', { note });
     this.#loop.attach(new Executor(this.#deps.lend(this.#capabilities)));
     await this.#saved.load();
-    for (const unfinished of await directories.unfinished()) {
-      await this.#attempts.logErrors(unfinished.assignment, this.#adoption.adopt(unfinished));
+    const unfinished = await directories.unfinished();
+    for (const found of unfinished) {
+      await this.#attempts.logErrors(found.assignment, this.#adoption.adopt(found, unfinished));
     }
     for (const replica of this.#saved.all)
       if (!replica.isAsleep) this.#adoption.adoptWithoutDirectory(replica);
