@@ -4,6 +4,7 @@ import { after, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { features } from '../../src/core/scheduler/placement/demand.ts';
 import { registration, TestWorker } from '../../src/daemon/testing/worker.ts';
+import { until } from '../support/until.ts';
 import { startDemoCluster } from './demo-cluster.ts';
 import { showPath } from './page-checks.ts';
 import { launchBrowser, openPage } from './test-browser.ts';
@@ -59,7 +60,7 @@ for (const path of [
       observer.observe(document.body, { subtree: true, childList: true, characterData: true })`);
     const startedMs = Date.now();
     await completeTasks();
-    await page.waitForFunction('renders > 0');
+    await until('the page renders', () => page.evaluate<boolean>('renders > 0'));
     const renders = await page.evaluate<number>('renders');
     const seconds = (Date.now() - startedMs) / 1000;
     assert.ok(renders <= rendersPerSecondMax * seconds, `${renders} renders in ${seconds} s`);
