@@ -84,6 +84,8 @@ export class Downloads {
   #delivery: Delivery | undefined;
   /** The first change that was withheld for each reason, and their number. */
   readonly #withheld = new Map<string, { first: Withheld; count: number }>();
+  /** The items of a job array tend to omit the same files. */
+  #lastOmission = '';
   /** Whether a result is not in place. The command must then fail. */
   hasFailures = false;
 
@@ -109,8 +111,10 @@ export class Downloads {
   /** Saves the stored outputs of a task. If one is gone, it saves the others and rejects with NOT_FOUND. */
   async outputs(task: TaskView, options: Options): Promise<Delivered> {
     const { outputs, output_metadata: metadata = {} } = task;
-    if (metadata.omitted)
+    if (metadata.omitted && metadata.omitted !== this.#lastOmission) {
+      this.#lastOmission = metadata.omitted;
       await this.#cli.note(`muster: omitted from the outputs: ${printable(metadata.omitted)}`);
+    }
     const hasLayout = Boolean(metadata.directories ?? metadata.links ?? metadata.originals);
     if (outputs.length === 0 && !hasLayout && !hasChangesOnNode(task)) return nothing;
     const { expectedOutputs } = await import('../../client/delivery/selection.ts');

@@ -20,7 +20,7 @@ export function withoutInputs(
 }
 
 function isUnchanged(file: ProducedFile, input: TreeEntry | undefined): boolean {
-  if (input === undefined || input.link !== file.link) return false;
+  if (input === undefined || file.isAltered || input.link !== file.link) return false;
   if (input.link !== undefined || (input.directory && file.directory)) return true;
   const { size_bytes: sizeBytes, modified_at_ms: modifiedAt = file.modifiedAt } = input;
   return sizeBytes === file.sizeBytes && modifiedAt === file.modifiedAt;

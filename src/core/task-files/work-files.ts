@@ -26,12 +26,14 @@ import { tooManyFiles } from '../../lib/system/descriptor-passing.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
 import { explainStartFailure, isStartFailure, notFound } from './failed-start.ts';
 import { type FileProcess, FileProcesses } from './file-processes.ts';
+import { lookalikeInputs } from './model/lookalike-inputs.ts';
 import type { EvictionPressure, TreeKind } from './model/trees.ts';
 import { startsWithFiles } from './model/work-use.ts';
 import type { AttemptDirectories, SnapshotQuery } from './ports/attempt-directories.ts';
 import {
   type Blob,
   type EnvironmentQuery,
+  type ExitedWork,
   type FailedStart,
   type FileStream,
   type InputFile,
@@ -409,12 +411,13 @@ export class ProcessWorkFiles implements WorkFiles {
     return this.#collect(key, { globs });
   }
 
-  async collectTree(key: WorkWithInputs, globs: readonly string[]) {
+  async collectTree(key: ExitedWork, globs: readonly string[]) {
     const extractedTrees = await this.#extractedTrees(key);
-    return await this.#collect(key, { globs, isTree: true, extractedTrees });
+    const query = { globs, isTree: true, extractedTrees, startedAt: key.startedAt };
+    return await this.#markAltered(key, await this.#collect(key, query));
   }
 
-  async collectChanges(key: WorkWithInputs, skipped: readonly string[]) {
+  async collectChanges(key: ExitedWork, skipped: readonly string[]) {
     const extractedTrees = await this.#extractedTrees(key);
     const names = key.spec.inputs?.map(({ path }) => path.split('/', 1).join());
     const query = {
@@ -422,17 +425,31 @@ export class ProcessWorkFiles implements WorkFiles {
       listed: [...new Set(names)],
       extractedTrees,
       hasEnvironment: key.spec.setup !== undefined,
+      startedAt: key.startedAt,
     };
     const found = await this.#inWork(key, (process, work) =>
       process.channel.call('collectChanges', { ...query, work, aliases: aliasesOf(process, work) }),
     );
-    return checked(workOutputs.files, found);
+    return await this.#markAltered(key, checked(workOutputs.files, found));
   }
 
-  async compareSnapshot(key: WorkWithInputs, listed: readonly Original[]) {
+  async #markAltered(
+    key: ExitedWork,
+    files: readonly ProducedFile[],
+  ): Promise<readonly ProducedFile[]> {
+    const inputs = lookalikeInputs(specWithReceived(key), files);
+    if (inputs.length === 0) return files;
+    const found = await this.#inWork(key, ({ channel }, work) =>
+      channel.call('alteredInputs', { work, inputs, startedAt: key.startedAt }),
+    );
+    const altered = new Set(checked(workOutputs.texts, found));
+    return files.map((file) => (altered.has(file.path) ? { ...file, isAltered: true } : file));
+  }
+
+  async compareSnapshot(key: ExitedWork, listed: readonly Original[]) {
     const extractedTrees = await this.#extractedTrees(key);
     const found = await this.#inWork(key, ({ channel }, work) =>
-      channel.call('compareSnapshot', { work, extractedTrees, listed }),
+      channel.call('compareSnapshot', { work, extractedTrees, listed, startedAt: key.startedAt }),
     );
     return checked(workOutputs.originals, found);
   }
@@ -451,6 +468,7 @@ export class ProcessWorkFiles implements WorkFiles {
     query: {
       globs: readonly string[];
       createdAt?: number;
+      startedAt?: number;
       extractedTrees?: readonly string[];
       isTree?: boolean;
       skipsEnvironment?: boolean;
@@ -499,16 +517,17 @@ export class ProcessWorkFiles implements WorkFiles {
     const { assignment: work, createdAt } = await this.#directories.findRetained(key);
     const { inputs = [] } = specWithReceived(work);
     const extractedTrees = await this.#extractedTrees(work);
+    const startedAt = createdAt * 1000;
     const found = await this.#collect(work, {
       globs: [isPattern ? path : exactPattern(path)],
       isTree: isPattern,
       skipsEnvironment: isPattern && path === '*' && work.spec.setup !== undefined,
       // Skip synced files that the task did not change, because downloading them would overwrite the
       // user's later edits.
-      ...(isPattern && { createdAt, extractedTrees }),
+      ...(isPattern && { createdAt, startedAt, extractedTrees }),
     });
     const selected = isPattern
-      ? withoutInputs(found, inputs, path)
+      ? withoutInputs(await this.#markAltered({ ...work, startedAt }, found), inputs, path)
       : found.filter((file) => file.path === path);
     const files = selected.filter(({ problem, omission }) => (problem ?? omission) === undefined);
     const describe = (kind: 'problem' | 'omission') =>

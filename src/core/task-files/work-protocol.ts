@@ -22,6 +22,8 @@ const NewFile = Type.Object({
   ...optional({ modifiedAt }),
 });
 const nowMs = Type.Number();
+/** When the command started, in ms since 1970. */
+const startedAt = Type.Number();
 
 /** The most descriptors that one call or result carries. */
 export const descriptorsPerCallMax = 32;
@@ -172,6 +174,7 @@ export const workProtocol = {
       ...search,
       ...optional({
         createdAt: Count,
+        startedAt,
         extractedTrees: Type.Array(Name),
         isTree: Type.Boolean(),
         skipsEnvironment: Type.Boolean(),
@@ -188,11 +191,25 @@ export const workProtocol = {
       listed: Texts,
       extractedTrees: Type.Array(Name),
       hasEnvironment: Type.Boolean(),
+      startedAt,
+    }),
+  ).returns<unknown>(),
+  /** Returns `workOutputs.texts`: the paths of the inputs that have other content. */
+  alteredInputs: operation(
+    Type.Object({
+      work: Name,
+      inputs: Type.Array(Type.Object({ path: Text, sha256: Text, hasTwin: Type.Boolean() })),
+      startedAt,
     }),
   ).returns<unknown>(),
   /** Returns `workOutputs.originals`. */
   compareSnapshot: operation(
-    Type.Object({ work: Name, extractedTrees: Type.Array(Name), listed: workOutputs.originals }),
+    Type.Object({
+      work: Name,
+      extractedTrees: Type.Array(Name),
+      listed: workOutputs.originals,
+      startedAt,
+    }),
   ).returns<unknown>(),
   /** Returns `workOutputs.texts`. */
   missing: operation(Type.Object({ ...search, paths: Texts })).returns<unknown>(),

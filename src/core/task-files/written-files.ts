@@ -40,5 +40,5 @@ export async function findWrittenFiles(
         if (++found.count <= listedMax) found.files.push({ path: path.slice(1), mayBeInput });
       }
     }
-  return found;
+  return { ...found, isEmpty: entries === 0 };
 }

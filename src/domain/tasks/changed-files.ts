@@ -38,5 +38,15 @@ export const isProtected = (path: string): boolean =>
  */
 export const isByProduct = (path: string): boolean => path.startsWith('.') || isMachineLocal(path);
 
+/** Tools create these in the home directory, which is a task's working directory. */
+const homeName =
+  /^\.(muster-.*|config|local|.*(history|hsts|hst)|viminfo|rnd|pki|gnupg|dbus|fontconfig|nv|npm|yarn|bun|deno|cargo|rustup|java|gradle|m2|conda|keras|triton|cupy|ipython|jupyter|matplotlib|parallel|texlive.*)$/;
+
+/** Whether the user is told that this by-product at the top of a task's directory was omitted. */
+export const isNamedByProduct = (name: string): boolean =>
+  isByProduct(name) && !name.includes('/') && !isMachineLocal(name) && !homeName.test(name);
+
+export const hiddenOmission = 'hidden; name it with --output';
+
 /** Whether a directory has at least the access that `mkdir` gives under the umask of tasks. */
 export const isOpenDirectory = (mode: number): boolean => (mode & 0o055) === 0o055;

@@ -23,12 +23,24 @@ const operation = fc.oneof(
   ].map((text) => path.map((one) => text.replace('%', one))),
   fc.tuple(path, path).map(([from, to]) => `mv ${from} ${to}`),
   fc.tuple(path, path).map(([from, to]) => `cp ${from} ${to}`),
+  fc.tuple(path, path).map(([from, to]) => `cp -p ${from} ${to}`),
   fc.constantFrom('ls -A sub', 'rm -r sub', 'mkdir -p sub/deep', 'ln -s b.txt link', 'cat sub/*'),
+  fc.constantFrom('mv sub moved', 'mv sub/deep sub/moved'),
 );
 const tree = fc.dictionary(
   path.map((it) => it.slice(1, -1)),
-  fc.constantFrom('1\n', '22\n', ''),
+  fc.constantFrom('1\n', '2\n', '33\n', ''),
 );
+
+/** Changes that leave no file with a new modification time. */
+const quietChanges: readonly [before: Record<string, string>, command: string][] = [
+  [{ 'sub/e': '1' }, 'mv sub moved'],
+  [{ a: '1', b: '2' }, 'mv b a'],
+  [{ 'old/v': '1', 'new/v': '2' }, 'rm -r old; mv new old'],
+  [{ 'old/v': '1', 'new/v': '2' }, 'cat old/v new/v; mv old t; mv new old; mv t new'],
+  [{ a: '1' }, 'touch -r a time; printf 2 > a; touch -r time a; rm time'],
+  [{}, 'mkdir -p x/y'],
+];
 
 /** Includes the directories and the modes. */
 function stateOf(directory: string): readonly string[] {
@@ -47,6 +59,33 @@ for (const [kind, uid] of Object.entries(nodeUsers))
       node = await startOwnNode(bed, uid);
     });
 
+    /** All files have one modification time, as after a checkout. */
+    function project(files: Record<string, string>): string {
+      const directory = node.project(files);
+      for (const name of Object.keys(files)) fs.utimesSync(join(directory, name), 1e9, 1e9);
+      return directory;
+    }
+
+    async function compare(
+      before: Record<string, string>,
+      text: string,
+      isScript: boolean,
+      isBatch: boolean,
+    ) {
+      const given = isScript ? { ...before, 'job.sh': text } : before;
+      const line = isScript ? 'sh job.sh' : text;
+      const local = project(given);
+      const remote = project(given);
+      const expected = await node.run(local, 'sh', '-c', line);
+      const args = isBatch ? ['map', `: {}; ${line}`, ':::', '1'] : ['run', 'sh', '-c', line];
+      const { exitCode, stdout, stderr } = await node.run(remote, 'muster', ...args);
+      assert.deepEqual(
+        [exitCode, stateOf(remote), stdout],
+        [0, stateOf(local), expected.stdout],
+        `${JSON.stringify(args)}: ${text}\n${stderr}`,
+      );
+    }
+
     test('a command leaves the tree and the stdout of a local run', async () => {
       const steps = fc.array(operation, { minLength: 1, maxLength: 5 });
       const property = fc.property(
@@ -54,22 +93,29 @@ for (const [kind, uid] of Object.entries(nodeUsers))
         steps,
         fc.boolean(),
         fc.boolean(),
-        async (before, all, isScript, isBatch) => {
-          const text = `{ ${all.join('; ')}; } 2>/dev/null; true`;
-          const given = isScript ? { ...before, 'job.sh': text } : before;
-          const line = isScript ? 'sh job.sh' : text;
-          const local = node.project(given);
-          const remote = node.project(given);
-          const expected = await node.run(local, 'sh', '-c', line);
-          const args = isBatch ? ['map', `: {}; ${line}`, ':::', '1'] : ['run', 'sh', '-c', line];
-          const { exitCode, stdout, stderr } = await node.run(remote, 'muster', ...args);
-          assert.deepEqual(
-            [exitCode, stateOf(remote), stdout],
-            [0, stateOf(local), expected.stdout],
-            stderr,
-          );
-        },
+        (before, all, isScript, isBatch) =>
+          compare(before, `{ ${all.join('; ')}; } 2>/dev/null; true`, isScript, isBatch),
       );
       await fc.assert(property, { numRuns: 25 });
+    });
+
+    test('changes that keep sizes and modification times are merged', async () => {
+      for (const [before, command] of quietChanges)
+        for (const isScript of [false, true])
+          for (const isBatch of [false, true]) await compare(before, command, isScript, isBatch);
+    });
+
+    test('a hidden file that is not returned is named', async () => {
+      const line = 'mkdir .trash .config; mv a .trash/';
+      for (const args of [
+        ['run', 'sh', '-c', line],
+        ['map', `: {}; ${line}`, ':::', '1'],
+      ]) {
+        const { stderr } = await node.run(project({ a: '1' }), 'muster', ...args);
+        assert.match(
+          stderr,
+          /omitted from the outputs: \.trash \(hidden; name it with --output\)\n/,
+        );
+      }
     });
   });

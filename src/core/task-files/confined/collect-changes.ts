@@ -5,8 +5,10 @@
 import { lstat } from 'node:fs/promises';
 import { join } from 'node:path/posix';
 import {
+  hiddenOmission,
   isByProduct,
   isMachineLocal,
+  isNamedByProduct,
   isOpenDirectory,
 } from '../../../domain/tasks/changed-files.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
@@ -21,7 +23,7 @@ const visitedMax = 2 * taskLimits.syncEntriesMax + foundMax;
 
 interface SnapshotTests {
   /** Whether an entry is as the node has placed it from a tree. */
-  isPlaced(this: void, path: string): boolean;
+  isPlaced(this: void, path: string): Promise<boolean>;
   /** Whether the task has received an entry with this name at the top of its directory. */
   isSent(this: void, name: string): boolean;
   /** Whether it is known that nothing below a directory has changed. */
@@ -51,15 +53,18 @@ export async function collectChanges(
       if (++visited > visitedMax) throw tooManyFiles();
       const path = join(directory, name);
       if (isMachineLocal(name) || skipped.has(path)) continue;
-      if (directory === '' && isByProduct(name) && !isSent(name)) continue;
+      if (directory === '' && isByProduct(name) && !isSent(name)) {
+        if (isNamedByProduct(name)) await add(path, { omission: hiddenOmission });
+        continue;
+      }
       if (isDirectory && isUntouched(path)) continue;
       if (isDirectory) directories.push(path);
-      else if (name !== '' && isPlaced(path)) continue;
+      else if (name !== '' && (await isPlaced(path))) continue;
       else await add(path, isLink ? await linkAt(tree, path) : {});
     }
     // Its files imply a directory, but not that it is private.
     const isImplied = visited > before && isOpenDirectory(mode);
-    if (!isImplied && directory !== '' && !isPlaced(directory))
+    if (!isImplied && directory !== '' && !(await isPlaced(directory)))
       await add(directory, { directory: true });
   }
   return found;

@@ -2,14 +2,14 @@
  * Finds the entries of a task's snapshot that the task has changed or removed, inside the confined process.
  * The comparison follows no symbolic link.
  */
-import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import type { Original } from '../../../domain/tasks/file-tree.ts';
 import { fingerprintOf } from '../../../domain/tasks/originals.ts';
 import { localPath, textOfName } from '../../../lib/byte-names.ts';
 import { descriptor } from '../../../lib/linux/mount-api.ts';
-import { chunksOf, isInside } from './file-content.ts';
-import { bytePath, isUnchangedSyncedFile, isUntouchedDirectory, walk } from './trees.ts';
+import { isInside, sha256Of } from './file-content.ts';
+import { bytePath, isUntouchedDirectory, walk } from './trees.ts';
+import { unchangedTest } from './unchanged-files.ts';
 
 type Fate = Original['fate'];
 type Kind = 'file' | 'directory' | 'link';
@@ -22,6 +22,7 @@ export async function compareSnapshot(
   work: string,
   trees: readonly string[],
   listed: readonly Original[],
+  startedAt: number,
 ): Promise<readonly Original[]> {
   const absenceOf = absenceTest(work);
   const originals = new Map<string, Original>();
@@ -30,16 +31,12 @@ export async function compareSnapshot(
     const kind = fingerprint === '/' ? 'directory' : fingerprint.startsWith('>') ? 'link' : 'file';
     originals.set(path, { ...original, fate: absenceOf(path, kind) ?? 'changed' });
   }
-  for (const tree of trees)
+  for (const tree of trees) {
+    const isUnchanged = unchangedTest(work, tree, { startedAt });
     await walk(tree, async ({ path: bytes, stats }) => {
       const path = /[\\\x80-\xff]/.test(bytes) ? textOfName(Buffer.from(bytes, 'latin1')) : bytes;
       if (originals.has(path)) return true;
-      if (
-        !stats.isDirectory() &&
-        !hasLostParent(path) &&
-        isUnchangedSyncedFile(work, path, tree, 0)
-      )
-        return true;
+      if (!stats.isDirectory() && !hasLostParent(path) && (await isUnchanged(path))) return true;
       const fate = absenceOf(path, kindOf(stats)) ?? 'changed';
       if (fate === 'changed' && stats.isDirectory()) return !isUntouchedDirectory(work, path, tree);
       const fingerprint = await fingerprintAt(bytePath(tree, bytes), stats);
@@ -52,6 +49,7 @@ export async function compareSnapshot(
       });
       return true;
     });
+  }
   return [...originals.values()];
 
   function hasLostParent(path: string): boolean {
@@ -91,8 +89,6 @@ async function fingerprintAt(path: Buffer, stats: fs.Stats): Promise<string> {
   if (stats.isDirectory()) return fingerprintOf({ directory: true });
   if (stats.isSymbolicLink())
     return fingerprintOf({ link: textOfName(fs.readlinkSync(path, 'buffer')) });
-  const hash = createHash('sha256');
   using file = descriptor(fs.openSync(path, 'r'));
-  for await (const chunk of chunksOf(file.fd, 0, stats.size)) hash.update(chunk);
-  return fingerprintOf({ sha256: hash.digest('hex') });
+  return fingerprintOf({ sha256: await sha256Of(file.fd) });
 }

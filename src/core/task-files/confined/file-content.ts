@@ -2,6 +2,7 @@
  * Reads and writes the content of files, inside the file process. Most calls are synchronous, which is
  * several times faster for small files, so long operations must call `takeTurns`.
  */
+import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { open } from 'node:fs/promises';
 import { posix } from 'node:path';
@@ -45,6 +46,12 @@ export async function* chunksOf(
     position += count;
     yield chunk.subarray(0, count);
   }
+}
+
+export async function sha256Of(fd: number): Promise<string> {
+  const hash = createHash('sha256');
+  for await (const chunk of chunksOf(fd)) hash.update(chunk);
+  return hash.digest('hex');
 }
 
 /** Fills an empty file, with a reflink if possible. Runs of zeros become holes. */
@@ -115,7 +122,7 @@ async function createFile<File>(
 }
 
 /** Opens a regular file that belongs to the owner of `root`. Undefined for anything else. */
-function openOwnFile(root: string, path: string): Descriptor | undefined {
+export function openOwnFile(root: string, path: string): Descriptor | undefined {
   if (!isInside(path)) return undefined;
   const { O_RDONLY, O_NOFOLLOW, O_NONBLOCK } = fs.constants;
   try {

@@ -7,6 +7,7 @@ import { type Dispatch, dispatchTo } from '../../../lib/rpc/operations.ts';
 import { tooManyFiles } from '../../../lib/system/descriptor-passing.ts';
 import { explainStartFailure, headBytes } from '../failed-start.ts';
 import { isTreeOfKind, syncTimeOf } from '../model/trees.ts';
+import type { ProducedFile } from '../ports/work-files.ts';
 import { workProtocol } from '../work-protocol.ts';
 import { collectChanges } from './collect-changes.ts';
 import { collectFiles, collectTree, missingOutputs } from './collect-files.ts';
@@ -18,15 +19,13 @@ import { placeEntries, placeLayout } from './place-layout.ts';
 import { findSavedTree, saveWork } from './saved-trees.ts';
 import { readSmallTree } from './small-tree.ts';
 import { hasIndependentParts, type PartEntry, savePart, takeSimilarTree } from './tree-parts.ts';
+import { copyTree, isAsInTree, isTaken, isUntouchedDirectory, TreeCache } from './trees.ts';
 import {
-  copyTree,
-  isAsInTree,
+  type AttemptTimes,
+  alteredInputs,
   isRewrittenAsInTree,
-  isTaken,
-  isUnchangedSyncedFile,
-  isUntouchedDirectory,
-  TreeCache,
-} from './trees.ts';
+  unchangedTest,
+} from './unchanged-files.ts';
 
 /** @param root The account's directory, with a final slash. */
 export function workOperations(root: string, descriptors: Descriptors): Dispatch {
@@ -44,14 +43,14 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       { reason: { code: 'work_not_lent' } },
     );
   };
-  const syncedTest =
-    (directory: string, trees: readonly string[], createdAt = 0) =>
-    (path: string) =>
-      trees.some((tree) =>
-        isUnchangedSyncedFile(directory, path, `${cache.root}${tree}/files`, createdAt),
-      );
-  const isRewritten = (directory: string, trees: readonly string[], path: string) =>
-    trees.some((tree) => isRewrittenAsInTree(directory, path, `${cache.root}${tree}/files`));
+  /** Compares the entries of a working directory with those of the trees from which it was filled. */
+  const comparisonOf = (directory: string, names: readonly string[], times: AttemptTimes) => {
+    const trees = names.map((name) => `${cache.root}${name}/files`);
+    return {
+      isSynced: anyOf(trees.map((tree) => unchangedTest(directory, tree, times))),
+      isRewritten: anyOf(trees.map((tree) => (path) => isRewrittenAsInTree(directory, path, tree))),
+    };
+  };
   return dispatchTo(workProtocol, {
     ping: () => descriptors.receive(),
 
@@ -131,6 +130,7 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       aliases,
       globs,
       createdAt,
+      startedAt = 0,
       extractedTrees = [],
       isTree,
       skipsEnvironment,
@@ -141,21 +141,32 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
         globs,
       );
       const environments = skipsEnvironment ? environmentRoots(cache) : [];
-      const isSynced = syncedTest(directory, extractedTrees, createdAt);
-      return files.flatMap((file) => {
-        if (environments.some((tree) => isAsInTree(directory, file.source, tree))) return [];
-        if (!isSynced(file.source) && !isRewritten(directory, extractedTrees, file.source))
-          return file;
+      const times = { startedAt, createdAt };
+      const { isSynced, isRewritten } = comparisonOf(directory, extractedTrees, times);
+      const found: ProducedFile[] = [];
+      for (const file of files) {
+        const { path, source } = file;
+        if (environments.some((tree) => isAsInTree(directory, source, tree))) continue;
+        if (!(await isSynced(source)) && !(await isRewritten(source))) found.push(file);
         // Behind a link, the content is unchanged, but it is new at this path.
-        return createdAt === undefined ? { ...file, isUnchanged: file.path === file.source } : [];
-      });
+        else if (createdAt === undefined) found.push({ ...file, isUnchanged: path === source });
+      }
+      return found;
     },
-    async collectChanges({ work, aliases, skipped, listed, extractedTrees, hasEnvironment }) {
+    async collectChanges({
+      work,
+      aliases,
+      skipped,
+      listed,
+      extractedTrees,
+      hasEnvironment,
+      startedAt,
+    }) {
       const directory = lent(work);
       const environments = hasEnvironment ? environmentRoots(cache) : [];
-      const isSynced = syncedTest(directory, extractedTrees);
-      const isPlaced = (path: string) =>
-        isSynced(path) || environments.some((tree) => isAsInTree(directory, path, tree));
+      const { isSynced, isRewritten } = comparisonOf(directory, extractedTrees, { startedAt });
+      const isPlaced = async (path: string) =>
+        (await isSynced(path)) || environments.some((tree) => isAsInTree(directory, path, tree));
       const isSent = (name: string) =>
         listed.includes(name) ||
         extractedTrees.some((tree) => isTaken(`${cache.root}${tree}/files`, name));
@@ -166,16 +177,18 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       const tests = { isPlaced, isSent, isUntouched };
       const files = await collectChanges({ root: directory, aliases }, new Set(skipped), tests);
       // The client needs the new time of such a file.
-      return files.map((file) =>
-        isRewritten(directory, extractedTrees, file.source) ? { ...file, isUnchanged: true } : file,
+      return await Array.fromAsync(files, async (file) =>
+        (await isRewritten(file.source)) ? { ...file, isUnchanged: true } : file,
       );
     },
-    compareSnapshot: ({ work, extractedTrees, listed }) =>
+    alteredInputs: ({ work, inputs, startedAt }) => alteredInputs(lent(work), inputs, startedAt),
+    compareSnapshot: ({ work, extractedTrees, listed, startedAt }) =>
       compareSnapshot(
         lent(work),
         // After a reboot, a tree is gone. Its files then count as never sent, which loses nothing.
         extractedTrees.map((tree) => `${cache.root}${tree}/files/`).filter((it) => existsSync(it)),
         listed,
+        startedAt,
       ),
     missing: ({ work, aliases, globs, paths }) =>
       missingOutputs({ root: lent(work), aliases }, globs, paths),
@@ -196,4 +209,13 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       return numbers;
     },
   });
+}
+
+type PathTest = (path: string) => Promise<boolean>;
+
+function anyOf(tests: readonly PathTest[]): PathTest {
+  return async (path) => {
+    for (const passes of tests) if (await passes(path)) return true;
+    return false;
+  };
 }

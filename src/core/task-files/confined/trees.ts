@@ -9,27 +9,11 @@ import { localPath } from '../../../lib/byte-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { descriptor } from '../../../lib/linux/mount-api.ts';
 import { renameWhenFree } from '../../../lib/system/rename-when-free.ts';
-import { hasSyncTime } from '../model/trees.ts';
 import { copyContent, isInside, takeTurns } from './file-content.ts';
 
-/**
- * @param syncRoot The tree that the synced files came from.
- * @param createdAt When the attempt was created, in seconds. If the tree has been evicted, all older files
- *   count as synced.
- */
-export function isUnchangedSyncedFile(
-  work: string,
-  path: string,
-  syncRoot: string,
-  createdAt: number,
-): boolean {
-  const { mtimeMs = Infinity, size, mode } = statIn(work, path) ?? {};
-  if (!fs.existsSync(syncRoot)) return hasSyncTime(mtimeMs) || mtimeMs <= createdAt * 1000;
-  // Programs such as gzip give a new file the time of a synced one.
-  const synced = hasSyncTime(mtimeMs) ? statIn(syncRoot, path) : undefined;
-  if (synced && synced.size === size && synced.mode === mode) return true;
-  return isAsInTree(work, path, syncRoot);
-}
+/** Whether an overlay shows the tree's own entry. */
+export const isSameInode = (found: fs.Stats, cached: fs.Stats): boolean =>
+  found.ino === cached.ino && found.ctimeMs === cached.ctimeMs;
 
 /**
  * Whether an overlay shows the tree's own directory. Any change below it would have copied it to the upper
@@ -38,20 +22,7 @@ export function isUnchangedSyncedFile(
 export function isUntouchedDirectory(work: string, path: string, tree: string): boolean {
   const cached = statIn(tree, path);
   const found = cached?.isDirectory() ? statIn(work, path) : undefined;
-  return found !== undefined && found.ino === cached?.ino && found.ctimeMs === cached.ctimeMs;
-}
-
-/** A larger file that was written again counts as changed, without a comparison. */
-const comparedBytesMax = 16 << 20;
-
-/** Formatters and generators write files again without changing them. */
-export function isRewrittenAsInTree(work: string, path: string, tree: string): boolean {
-  const cached = statIn(tree, path);
-  if (!cached?.isFile() || cached.size > comparedBytesMax) return false;
-  const found = statIn(work, path);
-  if (!found?.isFile() || found.size !== cached.size) return false;
-  if (found.mode !== cached.mode) return false;
-  return fs.readFileSync(localPath(work, path)).equals(fs.readFileSync(localPath(tree, path)));
+  return found !== undefined && cached !== undefined && isSameInode(found, cached);
 }
 
 /** Whether a cached tree has the same entry as the working directory. */
@@ -66,7 +37,7 @@ export function isAsInTree(work: string, path: string, tree: string): boolean {
   return cached.size === found.size && wholeMs(cached.mtimeMs) === wholeMs(found.mtimeMs);
 }
 
-function statIn(root: string, path: string): fs.Stats | undefined {
+export function statIn(root: string, path: string): fs.Stats | undefined {
   try {
     return fs.lstatSync(localPath(root, path), { throwIfNoEntry: false });
   } catch {

@@ -35,6 +35,8 @@ export interface WrittenFiles {
   /** The first ones. `mayBeInput` means that the node may have placed the file just before the launch. */
   readonly files: readonly { readonly path: string; readonly mayBeInput: boolean }[];
   readonly count: number;
+  /** The directory has no entry, apart from those of mounted trees, so nothing in it has changed. */
+  readonly isEmpty?: boolean;
   /** The space that deleting the directory would free. */
   readonly diskBytes: number;
 }

@@ -16,6 +16,9 @@ export type WorkKey = Pick<Assignment, 'taskId' | 'attempt' | 'account'>;
 
 export type WorkWithInputs = WorkKey & Pick<Assignment, 'spec' | 'received'>;
 
+/** `startedAt` is when the command started, in ms since 1970. */
+export type ExitedWork = WorkWithInputs & { readonly startedAt: number };
+
 /** An attempt that needs a tree. The tree is not evicted before `ended` resolves. */
 export interface TreeUser {
   readonly assignment: WorkKey;
@@ -84,6 +87,8 @@ export interface ProducedFile {
   readonly problem?: string;
   /** The entry is as the node has placed it from the synced files or an input directory. */
   readonly isUnchanged?: boolean;
+  /** The file has the path, size and time of a listed input, but other content. */
+  readonly isAltered?: boolean;
 }
 
 /** A command that exited immediately or never started. */
@@ -217,21 +222,19 @@ export interface WorkFiles {
    */
   collect(work: WorkKey, globs: readonly string[]): Promise<readonly ProducedFile[]>;
   /** Like `collect`, but includes directories and omitted entries, and keeps links between the matches. */
-  collectTree(work: WorkWithInputs, globs: readonly string[]): Promise<readonly ProducedFile[]>;
+  collectTree(work: ExitedWork, globs: readonly string[]): Promise<readonly ProducedFile[]>;
   /**
-   * The files, links and empty directories that are not from a tree, except by-products. The listed inputs
-   * are among them. Rejects with PAYLOAD_TOO_LARGE if there are far more than `taskLimits.changedFilesMax`.
+   * The files, links and empty directories that are not from a tree. The listed inputs are among them, and
+   * by-products at most as omissions. Rejects with PAYLOAD_TOO_LARGE if there are far more than
+   * `taskLimits.changedFilesMax`.
    * @param skipped Paths to leave out, with everything below them.
    */
-  collectChanges(
-    work: WorkWithInputs,
-    skipped: readonly string[],
-  ): Promise<readonly ProducedFile[]>;
+  collectChanges(work: ExitedWork, skipped: readonly string[]): Promise<readonly ProducedFile[]>;
   /**
    * The entries of the synced files and the input directories that the task has changed or removed.
    * @param listed The listed inputs. The result has all of them, as `changed` if they still exist.
    */
-  compareSnapshot(work: WorkWithInputs, listed: readonly Original[]): Promise<readonly Original[]>;
+  compareSnapshot(work: ExitedWork, listed: readonly Original[]): Promise<readonly Original[]>;
   /**
    * A message for each glob that none of the paths matches, such as `no output file matches
    * resluts/*; found results`.

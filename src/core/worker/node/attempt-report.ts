@@ -37,6 +37,8 @@ export interface AttemptReport {
   readonly isOutputComplete: boolean;
   /** Whether the working directory is retained, because some of its files are not stored. */
   readonly keepsWork: boolean;
+  /** When the command started, in ms since 1970. */
+  readonly startedAt: number;
   readonly written: WrittenFiles;
   /** See `ExitSummary.files`. */
   readonly files?: readonly SmallFile[];
@@ -91,6 +93,7 @@ export async function readReport(
     isSuccess: exit.exitCode === 0 && failure === undefined && !isUnfinished,
     isOutputComplete: readError === undefined && isWholeTail(stdout) && isWholeTail(stderr),
     keepsWork: false,
+    startedAt: exit.startedAt,
     written,
     ...(files && { files }),
     ...(unchangedInputs && { unchangedInputs }),

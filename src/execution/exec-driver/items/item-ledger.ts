@@ -15,6 +15,7 @@ import { basename, join } from 'node:path';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
+import { fileTimeLagMs } from '../../../lib/system/file-times.ts';
 import { readBootId } from '../../../lib/system/process-table.ts';
 import type { SmallFile } from '../../model/small-files.ts';
 import type { DriverExit } from '../../ports.ts';
@@ -29,8 +30,6 @@ const growthBytesMax = 4 << 20;
 const itemsMax = 4 * taskLimits.attemptsPerNodeMax;
 const assignmentLengthMax = 64 << 10;
 const outputStreams = ['stdout', 'stderr'] as const;
-/** The times of files lag the clock by up to one tick of the kernel. */
-const fileTimeLagMs = 20;
 
 export interface ItemEnd {
   readonly exit: DriverExit;

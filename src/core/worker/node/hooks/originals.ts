@@ -61,7 +61,7 @@ export function originalsHook({ workFiles, nodeName }: Deps): AttemptHook {
 async function findOriginals(
   workFiles: Deps['workFiles'],
   assignment: Assignment,
-  { files, unchangedInputs = [], outcome }: AttemptReport,
+  { files, unchangedInputs = [], outcome, startedAt }: AttemptReport,
 ): Promise<readonly Original[]> {
   const spec = withoutPackageInputs(specWithReceived(assignment));
   const listed = (spec.inputs ?? [])
@@ -78,7 +78,7 @@ async function findOriginals(
   const hasTrees = (spec.sync ?? spec.input_directories) !== undefined;
   const compared =
     files === undefined && (hasTrees || listed.length > 0)
-      ? await workFiles.compareSnapshot(assignment, listed)
+      ? await workFiles.compareSnapshot({ ...assignment, startedAt }, listed)
       : listed.map((original): Original => {
           const found = files?.find(({ path }) => path === original.path);
           if (found === undefined)

@@ -2,7 +2,11 @@
 
 import { Readable } from 'node:stream';
 import { blobBatchLimits, fitsInBatch } from '../../../../domain/tasks/blob-batch.ts';
-import { isByProduct, isOpenDirectory } from '../../../../domain/tasks/changed-files.ts';
+import {
+  hiddenOmission,
+  isByProduct,
+  isOpenDirectory,
+} from '../../../../domain/tasks/changed-files.ts';
 import {
   isRegularFile,
   omissionsOf,
@@ -118,6 +122,11 @@ async function storeOutputs(
   try {
     const declared = await findDeclared(deps.workFiles, assignment, report);
     const byPath = new Map([...changes, ...declared].map((file) => [file.path, file]));
+    // A hidden directory is not omitted if a pattern matches files in it.
+    for (const { path } of declared) {
+      const [top = ''] = path.split('/', 1);
+      if (byPath.get(top)?.omission === hiddenOmission) byPath.delete(top);
+    }
     const found = [...byPath.values()].sort((a, b) => (a.path < b.path ? -1 : 1));
     const describe = (kind: 'problem' | 'omission') =>
       found.flatMap((file) => (file[kind] === undefined ? [] : `${file.path} (${file[kind]})`));

@@ -3,8 +3,10 @@
 import { posix } from 'node:path';
 import type { Assignment } from '../../../../domain/tasks/assignment.ts';
 import {
+  hiddenOmission,
   isByProduct,
   isMachineLocal,
+  isNamedByProduct,
   isOpenDirectory,
 } from '../../../../domain/tasks/changed-files.ts';
 import { isRegularFile } from '../../../../domain/tasks/file-tree.ts';
@@ -23,7 +25,7 @@ import type { AttemptReport } from '../attempt-report.ts';
 /** `base64` is the content of a small file that has come with the report. */
 export type FoundFile = ProducedFile & Pick<SmallFile, 'base64'>;
 
-type Exited = Pick<AttemptReport, 'files' | 'written'>;
+type Exited = Pick<AttemptReport, 'files' | 'written' | 'startedAt'>;
 
 /** Marks the entries that are unchanged inputs. Rejects like `WorkFiles.collectTree`. */
 export async function findDeclared(
@@ -37,7 +39,7 @@ export async function findDeclared(
   );
   if (globs.length === (small?.length ?? 0)) return small?.map(foundOf) ?? [];
   const isInput = inputTest(specWithReceived(assignment), report);
-  const found = await workFiles.collectTree(assignment, globs);
+  const found = await workFiles.collectTree({ ...assignment, startedAt: report.startedAt }, globs);
   return found.map((file) => (isInput(file) ? { ...file, isUnchanged: true } : file));
 }
 
@@ -54,17 +56,13 @@ export async function findChanges(
   report: Exited,
 ): Promise<Changes | undefined> {
   const spec = specWithReceived(assignment);
-  // A renamed input does not count as written.
-  const mayHaveChanges = report.files
-    ? report.files.length > 0
-    : report.written.count > 0 ||
-      spec.inputs?.some(isRegularFile) ||
-      (spec.sync && assignment.bundle !== undefined);
+  const mayHaveChanges = report.files ? report.files.length > 0 : !report.written.isEmpty;
   if (!spec.output_changes || !mayHaveChanges) return undefined;
   const retained = (problem: string) => ({ files: [], problem: problem.slice(0, 1000) });
   try {
     const files = await changedFiles(workFiles, assignment, spec, report);
-    if (assignment.isUntrusted && files.length > 0) return retained('the node is untrusted');
+    if (assignment.isUntrusted && files.some(({ omission }) => omission === undefined))
+      return retained('the node is untrusted');
     if (files.length > taskLimits.changedFilesMax)
       return retained(`there are more than ${taskLimits.changedFilesMax} files`);
     if (files.reduce((sum, file) => sum + file.sizeBytes, 0) > taskLimits.changedBytesMax)
@@ -100,12 +98,20 @@ async function changedFiles(
       !isMachineLocal(path) && spec.inputs?.some((it) => it.path === path);
     const isLeaf = (path: string) => !paths.some((other) => other.startsWith(`${path}/`));
     return report.files
-      .filter(({ path, mode }) => isLeaf(path) || !isOpenDirectory(mode))
-      .filter(({ path }) => (!isByProduct(path) || isSent(path)) && !skipped.includes(path))
-      .map(foundOf);
+      .filter(({ path }) => !skipped.includes(path))
+      .flatMap((file): FoundFile | [] => {
+        const { path, mode } = file;
+        if (!isByProduct(path) || isSent(path))
+          return isLeaf(path) || !isOpenDirectory(mode) ? foundOf(file) : [];
+        const omitted = { path, source: path, sizeBytes: 0, mode, omission: hiddenOmission };
+        return isNamedByProduct(path) ? omitted : [];
+      });
   }
   const isInput = inputTest(spec, report);
-  const found = await workFiles.collectChanges(assignment, skipped);
+  const found = await workFiles.collectChanges(
+    { ...assignment, startedAt: report.startedAt },
+    skipped,
+  );
   // A file that cannot be stored must not fail the task.
   return found
     .filter((file) => !isInput(file))
@@ -123,6 +129,7 @@ function inputTest(spec: TaskSpec, { written }: Exited): (file: ProducedFile) =>
     if (input === undefined || input.link !== file.link || !input.directory !== !file.directory)
       return false;
     if (!isRegularFile(input)) return true;
+    if (file.isAltered) return false;
     const hasOwnTime = hasNewTimes
       ? !rewritten.has(file.path)
       : input.modified_at_ms === file.modifiedAt;
