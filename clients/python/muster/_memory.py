@@ -133,17 +133,22 @@ class _Server:
             self._retry_at = self._failed_at + min(_BACKOFF_SECONDS_MAX, pause)
 
 
-def _start_tls(plain: socket.socket, access: dict[str, Any]) -> ssl.SSLSocket:
-    """Verifies the server by its CA or, for an untrusted node, by the hash that the controller returned."""
+def _dial_tls(address: tuple[str, int], access: dict[str, Any], timeout: float, pin: Optional[str]) -> ssl.SSLSocket:
+    """Accepts the certificate with the hash ``pin``, or one that the CA has issued for the node's memory server."""
     context = tls_context_for(access["ca_pem"])
-    pin = access.get("certificate_sha256")
     if pin is not None:
         context.verify_mode = ssl.CERT_NONE
-    secure = context.wrap_socket(plain)
-    if pin is not None and hashlib.sha256(secure.getpeercert(True) or b"").hexdigest() != pin:
-        secure.close()
+    with dial(address, timeout) as plain:
+        secure = context.wrap_socket(plain)
+    subject: Any = (secure.getpeercert() or {}).get("subject", ())
+    is_node = (("commonName", access["node_id"]),) in subject and (("organizationalUnitName", "memory"),) in subject
+    if is_node or hashlib.sha256(secure.getpeercert(True) or b"").hexdigest() == pin:
+        return secure
+    secure.close()
+    if pin is None:
         raise ssl.SSLError("the memory server presented an unexpected certificate")
-    return secure
+    # The node may have renewed its certificate. The ssl module consults the CA only during a handshake.
+    return _dial_tls(address, access, timeout, None)
 
 
 class Channel:
@@ -199,12 +204,12 @@ class _Connection(Channel):
         self.server = server
         #: Whether a region without a lease may depend on this connection.
         self.holds_regions = False
-        plain = dial(server.address, timeout)
+        secure = _dial_tls(server.address, access, timeout, access.get("certificate_sha256"))
         try:
-            super().__init__(_start_tls(plain, access))
+            super().__init__(secure)
             self.request(_AUTH, 0, access["ticket"].encode())
         except BaseException:
-            plain.close()
+            secure.close()
             raise
 
 

@@ -8,10 +8,11 @@ import tempfile
 import threading
 import time
 import unittest
+from contextlib import suppress
 from typing import Any
 
 from muster import MusterError
-from muster._memory import _HEADER, _MAGIC, Memory, _lease, _Server
+from muster._memory import _HEADER, _MAGIC, Memory, _dial_tls, _lease, _Server
 
 
 class CircuitBreaker(unittest.TestCase):
@@ -35,7 +36,7 @@ class _Api:
     """A fake API that returns the same memory server for every region."""
 
     def __init__(self, port: int, ca_pem: str) -> None:
-        self._access = {"host": "127.0.0.1", "port": port, "ca_pem": ca_pem, "ticket": "mk1_a_b_c"}
+        self._access = {"host": "127.0.0.1", "port": port, "ca_pem": ca_pem, "ticket": "mk1_a_b_c", "node_id": "nas"}
 
     def json(self, *_: Any) -> Any:
         return self._access
@@ -64,17 +65,40 @@ class Arguments(unittest.TestCase):
             self.assertEqual(caught.exception.code, "INVALID_ARGUMENT")
 
 
+def _self_signed(subject: str = "/OU=memory/CN=nas") -> tuple[ssl.SSLContext, str]:
+    """Returns the context of a server, and its certificate."""
+    with tempfile.TemporaryDirectory() as directory:
+        key, certificate = directory + "/key.pem", directory + "/certificate.pem"
+        kind = ["-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-subj", subject]
+        subprocess.run(["openssl", "req", *kind, "-keyout", key, "-out", certificate], check=True, stderr=subprocess.DEVNULL)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(certificate, key)
+        with open(certificate, encoding="ascii") as file:
+            return context, file.read()
+
+
 @unittest.skipUnless(shutil.which("openssl"), "needs openssl")
 class Connections(unittest.TestCase):
+    def test_an_outdated_pin_is_forgiven_only_if_the_ca_certifies_the_expected_node(self) -> None:
+        def connect(context: ssl.SSLContext, ca_pem: str) -> None:
+            with socket.create_server(("127.0.0.1", 0)) as server:
+
+                def serve() -> None:
+                    for _ in range(2):
+                        with suppress(OSError), context.wrap_socket(server.accept()[0], server_side=True) as client:
+                            client.recv(1)
+
+                threading.Thread(target=serve, daemon=True).start()
+                _dial_tls(server.getsockname(), {"ca_pem": ca_pem, "node_id": "nas"}, 60, "0" * 64).close()
+
+        context, ca_pem = _self_signed()
+        connect(context, ca_pem)
+        for wrong in (_self_signed("/OU=memory/CN=pi"), _self_signed("/OU=gateway/CN=nas"), (context, _self_signed()[1])):
+            self.assertRaises(ssl.SSLError, connect, *wrong)
+
     def test_reconnects_if_the_connection_is_lost_before_the_first_request(self) -> None:
-        with tempfile.TemporaryDirectory() as directory, socket.create_server(("127.0.0.1", 0)) as server:
-            key, certificate = directory + "/key.pem", directory + "/certificate.pem"
-            kind = ["-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-subj", "/CN=nas"]
-            subprocess.run(
-                ["openssl", "req", *kind, "-keyout", key, "-out", certificate], check=True, stderr=subprocess.DEVNULL
-            )
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(certificate, key)
+        context, ca_pem = _self_signed()
+        with socket.create_server(("127.0.0.1", 0)) as server:
 
             def serve() -> None:
                 server.accept()[0].close()
@@ -86,8 +110,7 @@ class Connections(unittest.TestCase):
 
             thread = threading.Thread(target=serve)
             thread.start()
-            with open(certificate, encoding="ascii") as file:
-                memory = Memory(_Api(server.getsockname()[1], file.read()), 60.0)  # type: ignore[arg-type]
+            memory = Memory(_Api(server.getsockname()[1], ca_pem), 60.0)  # type: ignore[arg-type]
             self.assertEqual(memory.add(7, 0, 1), 1)
             memory.close()
             thread.join()
