@@ -18,6 +18,8 @@ import types
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from typing import Any, Callable, Iterable, Iterator, Optional
 
+from ._api import MusterError
+
 #: Each variable's name followed by any attribute names, its ``id`` in this process, and its pickle.
 Variables = list[tuple[tuple[str, ...], int, bytes]]
 #: ``(path, is_package, source, variables)`` by module name.
@@ -72,13 +74,17 @@ def collect(
 def pickled_packages() -> bytes:
     """Returns the modules of the sent packages, in the format of ``collect``. Call it after importing them."""
     specs = {name: _find_spec(name) for name in list(sys.modules) if _is_sent(name)}
-    return pickle.dumps(
-        {
+    try:
+        modules: Modules = {
             name: (spec.origin or "", spec.submodule_search_locations is not None, _source_of(name, spec), [])
             for name, spec in specs.items()
             if spec is not None and spec.name == name
         }
-    )
+    except OSError as error:
+        # The caller would take an OSError for a lost connection, and retry forever.
+        problem = "cannot read the source of the client, which its workers need"
+        raise MusterError("INVALID_CONFIG", problem, str(error), "reinstall it, and restart Python") from error
+    return pickle.dumps(modules)
 
 
 def loaded_program_modules() -> Iterator[str]:
@@ -176,8 +182,8 @@ def _source_of(name: str, spec: ModuleSpec) -> str:
         return _sources[name][1]
     if spec.origin is None:
         return ""
-    if type(spec.loader).__module__ == "muster_worker":
-        # This client runs inside a worker, where the module has no file.
+    if type(spec.loader).__module__ in ("muster_worker", "zipimport"):
+        # Inside a worker, or in an archive such as a wheel on PYTHONPATH, the module has no file.
         return spec.loader.get_source(name)  # type: ignore[union-attr]
     with tokenize.open(spec.origin) as file:
         source = file.read()

@@ -2,7 +2,12 @@
 
 import contextlib
 import io
+import os
 import pickle
+import shutil
+import subprocess
+import sys
+import tempfile
 import threading
 import unittest
 from itertools import count
@@ -121,6 +126,15 @@ class Workers(unittest.TestCase):
 class Absence(unittest.TestCase):
     def test_worker_waits_for_its_client_as_long_as_its_work_took_within_limits(self) -> None:
         self.assertEqual([absence_seconds(it) for it in (0.01, 300, 86400)], [120, 300, 600])
+
+
+class Packages(unittest.TestCase):
+    def test_client_is_sent_from_a_wheel_that_is_not_installed(self) -> None:
+        program = "from muster import _modules as m; assert '.zip' in m.__file__ and b'class Api' in m.pickled_packages()"
+        with tempfile.TemporaryDirectory() as directory:
+            root = os.path.dirname(os.path.dirname(_data.__file__))
+            env = {**os.environ, "PYTHONPATH": shutil.make_archive(directory + "/client", "zip", root, "muster")}
+            subprocess.run([sys.executable, "-c", program], cwd=directory, env=env, check=True)
 
 
 class Batches(unittest.TestCase):
