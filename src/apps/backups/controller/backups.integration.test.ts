@@ -12,6 +12,8 @@ import {
 } from '../../../execution/volumes/model/jobs.ts';
 import { type ErrorReason, MusterError } from '../../../lib/errors.ts';
 import { SkippingClock } from '../../../lib/testing/skipping-clock.ts';
+import { commitWith } from '../../../platform/store/controller/collection.ts';
+import { withWrittenVolume } from '../../services/model/data-volume.ts';
 import { untracked } from '../../volumes/controller/operations.ts';
 import type { SnapshotView } from '../api.ts';
 import { type ResticSnapshots, setsOf } from '../model/backup-format.ts';
@@ -1251,4 +1253,45 @@ test('a move to the node of the only backup warns', async () => {
     for (;;) await node.worker.respond('volume_deleted', {});
   })();
   assert.match(await muster('volumes move moved spare'), /all its backups are now on one node/);
+});
+
+test('a deployment that its data cannot follow is refused, and the advice moves both', async () => {
+  await muster('deploy nb --detach --on nas --cpus 0.1 --memory 16m -- db');
+  const stored = () => cluster.services.find('nb') ?? assert.fail('nb is missing');
+  const runningOn = (name: string) =>
+    until(`nb runs on ${name}`, () => {
+      const { dispatcher } = cluster.queue;
+      return dispatcher
+        .tasksInGroup(stored().id)
+        .find(
+          ({ record: it }) => it.state === 'running' && dispatcher.node(it.nodeId)?.name === name,
+        );
+    });
+  const untilProven = () =>
+    until('nb is ready', () => {
+      skipReadiness();
+      return stored().isProven;
+    });
+  const { id: originId, nodeId } = (await runningOn('nas')).record;
+  const { owner, ownerId, createdAt } = stored();
+  const volume = { name: 'nb-data-0123abcd', nodeId: nodeId ?? '', owner, ownerId, createdAt };
+  await cluster.services.save(
+    withWrittenVolume(stored(), { name: volume.name, originId }, []),
+    commitWith(),
+    [cluster.modules.volumes.volumes.stepToRecord(volume)],
+  );
+  cluster.queue.volumesChanged();
+  await untilProven();
+  await storageNode(cluster, 'next');
+  const refusal = /could not run on nas.*services stop nb.*volumes move nb NODE/s;
+  for (const line of ['deploy nb -d --on next -- db', 'services update nb -d --on next'])
+    assert.match(await muster(line, 1), refusal);
+  assert.equal(stored().generation, 1);
+  await muster('deploy nb --dry-run --stateless --on next -- db');
+  const advice = await muster('volumes move nb next --stop', 1);
+  const [stop = '', update = ''] = advice.match(/(?<=`muster )[^`]+/g) ?? [];
+  for (const line of [stop, 'volumes move nb next --stop', `${update} -d`]) await muster(line);
+  await runningOn('next');
+  await untilProven();
+  assert.match(await muster('services rollback nb', 1), /could not run on next/);
 });

@@ -60,6 +60,7 @@ import {
 } from '../model/service.ts';
 import {
   checkDataNotSplit,
+  checkRunsAtData,
   checkSingleWriter,
   checkStorageKept,
   storageChangeError,
@@ -543,7 +544,7 @@ export class ServiceValidation {
     >,
     emptyVolumes: readonly string[] = [],
   ): ServiceRecord {
-    const { services, volumes } = this.#deps;
+    const { services, volumes, queue } = this.#deps;
     const stored = services.find(service.name);
     const confirmed = (stored ? droppedVolumes(stored.spec, service.spec) : []).filter(
       (name) =>
@@ -558,6 +559,8 @@ export class ServiceValidation {
       );
     const { per_replica_volumes: hasPerReplicaVolumes } = request;
     const next = withStatelessness(service, request.stateless);
+    if (stored && stored.spec !== next.spec && !allows(request, 'storage-change'))
+      checkRunsAtData(next, queue.dispatcher);
     return hasPerReplicaVolumes === undefined ? next : { ...next, hasPerReplicaVolumes };
   }
 

@@ -30,6 +30,7 @@ import {
   unhealthy,
   unschedulable,
   withDataRemedy,
+  withMoveRemedy,
 } from './problems.ts';
 import { gatewayPortsOf } from './published-ports.ts';
 import {
@@ -204,12 +205,10 @@ function startProblems(
   if (node && (replica.isUnreachable || (isUnplaceable && !node.online && !node.removed)))
     return [...failing, withRemedy(nodeOffline(node, node.contact.stopsAttempts))];
   const isLate = replica.stateMs >= queuedMsMax && !all.some(({ isStopping }) => isStopping);
-  if (isUnplaceable || (isQueued && isLate))
-    return [
-      ...failing,
-      withRemedy(unschedulable(replica.taskId, replica.reason ?? 'the replica is queued')),
-    ];
-  return failing;
+  if (!isUnplaceable && !(isQueued && isLate)) return failing;
+  const problem = unschedulable(replica.taskId, replica.reason ?? 'the replica is queued');
+  const canMove = dataVolume && node?.online;
+  return [...failing, withRemedy(canMove ? withMoveRemedy(problem, name, node.name) : problem)];
 }
 
 function failureOf(service: string, replica: Replica): Problem {

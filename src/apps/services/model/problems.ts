@@ -148,6 +148,12 @@ export function withDataRemedy(problem: Problem, service: string): Problem {
   };
 }
 
+/** Names the ways to bring a replica and its data together, for a replica that does not fit their node. */
+export function withMoveRemedy(problem: Problem, service: string, node: string): Problem {
+  const remedy = `its data is on ${node}, so deploy it for that node, or run: muster volumes move ${service} NODE --stop`;
+  return { ...problem, remedy: `${problem.remedy}; ${remedy}` };
+}
+
 export function unschedulable(taskId: string, message: string): Problem {
   return {
     code: 'unschedulable',

@@ -5,11 +5,12 @@ import type { DispatcherView } from '../../../core/scheduler/view.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
   hostMountsOf,
+  mountedVolumesOf,
   writesToShare,
   writtenVolumesOf,
 } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import type { ServiceRecord } from './service.ts';
+import { replicaSpec, type ServiceRecord } from './service.ts';
 import { storageOf } from './storage.ts';
 
 /** The volumes at whose mount points the new spec has other volumes. */
@@ -55,6 +56,28 @@ export function checkStorageKept(
   throw storageChangeError(
     name,
     `it writes to a directory of its node, and its placement would change from ${from} to ${to}`,
+  );
+}
+
+/**
+ * Throws UNSATISFIABLE if the service cannot run on the node of its data. Its replica would stop first, and
+ * the successor would wait forever. The deployment of a project checks its own services.
+ */
+export function checkRunsAtData(service: ServiceRecord, tasks: DispatcherView): void {
+  const { name, owner, project, dataVolume } = service;
+  const spec = replicaSpec(service);
+  const [node] = mountedVolumesOf(spec).flatMap((it) => tasks.node(tasks.nodeOfVolume(it)) ?? []);
+  if (!node || node.removed || project || spec.queue_if_unsatisfiable) return;
+  const refusal = tasks.explainUnsatisfiable(spec, owner);
+  if (refusal === null) return;
+  const escape = dataVolume ? '; to start it without the data, add --stateless' : '';
+  throw new MusterError(
+    'UNSATISFIABLE',
+    `${name} could not run on ${node.name}, which has its data`,
+    {
+      details: refusal.summary,
+      suggestion: `nothing was changed; to move the data, run \`muster services stop ${name}\` and \`muster volumes move ${name} NODE\`, and then repeat this command${escape}`,
+    },
   );
 }
 

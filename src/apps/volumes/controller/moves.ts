@@ -12,7 +12,12 @@ import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Step } from '../../../platform/store/controller/collection.ts';
 import { specUsers } from '../../services/controller/spec-references.ts';
 import { type Activation, asideName, type VolumeRecord } from '../controller.ts';
-import { type Application, type ApplicationRef, applicationOf } from '../model/application.ts';
+import {
+  type Application,
+  type ApplicationRef,
+  applicationOf,
+  tieOf,
+} from '../model/application.ts';
 import { planDataMove } from '../model/relocation.ts';
 import type { Copy } from '../model/replication.ts';
 import type { Activations } from './activations.ts';
@@ -45,6 +50,14 @@ interface Relocation {
 /** The interval at which a move checks whether jobs have freed its destination. */
 const roomCheckMs = 1000;
 
+/** How to move a service that has `--on`. A deployment for the new node must follow the data. */
+function adviceToRepin({ services, paths }: Application, node: string): string | undefined {
+  const [only, ...others] = services;
+  if (!only?.spec.requirements?.node || only.project || tieOf(only)) return undefined;
+  if (others.length > 0 || paths.length > 0) return undefined;
+  return `run \`muster services stop ${only.name}\`, repeat this command, and then run \`muster services update ${only.name} --on ${node}\``;
+}
+
 export class Moves {
   readonly #deps: Deps;
 
@@ -69,7 +82,10 @@ export class Moves {
     ];
   }
 
-  assertMovable(route: Pick<Relocation, 'ref' | 'fromId' | 'toId'>): void {
+  assertMovable(
+    route: Pick<Relocation, 'ref' | 'fromId' | 'toId'>,
+    suggestion = 'deploy it again without that restriction, or protect the data with muster backup',
+  ): void {
     const obstacles = obstaclesTo(
       this.#applicationOf(route.ref),
       route,
@@ -78,7 +94,7 @@ export class Moves {
     if (obstacles.length === 0) return;
     throw new MusterError('CONFLICT', `${route.ref.name} is tied to its node`, {
       details: obstacles.join('; '),
-      suggestion: 'change that and deploy again, or protect the data with muster backup',
+      suggestion,
     });
   }
 
@@ -114,7 +130,8 @@ export class Moves {
       });
     for (const id of [fromId, toId]) copier.assertAble(id);
     // A stopped service may be deployed again with other placement rules.
-    if (running.length > 0) this.assertMovable({ ref, fromId, toId });
+    if (running.length > 0)
+      this.assertMovable({ ref, fromId, toId }, adviceToRepin(application, node));
     return operations.start(subject, (context) =>
       this.#move(caller, { ref, fromId, toId }, running.length > 0, context),
     );
