@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import os
 import re
+import stat
 import subprocess
 from pathlib import Path
 from typing import Iterator, NamedTuple, Optional
@@ -14,17 +15,23 @@ from ._credentials import xdg_directory
 from ._directory import is_own_file
 
 _SECRET_FILE = re.compile(
-    r"(^|/)(\.env(\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?|id_(rsa|dsa|ecdsa|ed25519)(_sk)?"
+    r"(^|/)#?(\.env([-_](bak|backup|old)|\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?"
+    r"|id_(rsa|dsa|ecdsa|ed25519)(_sk)?"
     r"|\.(netrc|pypirc|pgpass|git-credentials)|\.aws/credentials|\.kube/config|\.docker/config\.json|huggingface/token"
-    r"|muster/clusters\.json|\.gnupg/.+"
-    r"|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate))$"
+    r"|muster/clusters\.json|\.gnupg/.+|\.?secrets\.(ya?ml|toml|json)|kubeconfig(\.ya?ml)?"
+    r"|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate|kubeconfig))[~#]?$"
 )
-_POSSIBLE_SECRET_FILE = re.compile(r"(\.(pem|key|npmrc|env|envrc)|(service[-_]?account|[-_]key)[^/]*\.json|(^|/)\.ssh/.+)$")
+_POSSIBLE_SECRET_FILE = re.compile(
+    r"(\.(pem|key|npmrc|env|envrc)([~#]|\.bak)?|(service[-_]?account|[-_]key)[^/]*\.json|(^|/)\.ssh/.+)$"
+)
 _SECRET_CONTENT = re.compile(
     rb"PRIVATE KEY-----|https?://([^\s/@]{12,}|[^\s/@:]+:[^\s/@$]+)@|authorization: "
     rb"|(_auth|token|secret|password|api_?key)\w*=[^\s$]",
     re.I,
 )
+_POSSIBLE_KEY_FILE = re.compile(r"((^|/)\.?[^/.]+|\.(txt|json))$")
+_PRIVATE_KEY = re.compile(rb"PRIVATE KEY-----(\s|\\[rn])+(Proc-Type:|[A-Za-z0-9+/]{40})")
+_KEY_BYTES = range(100, (8 << 10) + 1)
 #: The address of a remote in this file can contain a token.
 _GIT_CONFIG = ".git/config"
 #: The limit ``textFileBytesMax``.
@@ -87,7 +94,7 @@ def is_sent(root: Path, name: str, is_followed_link: bool) -> bool:
     For those, a ``.musterignore`` in the directory decides instead, if it names them.
     """
     path = root.resolve() / name
-    if not (is_followed_link or has_secret_name(path.as_posix()) or name.endswith(_GIT_CONFIG)):
+    if not (is_followed_link or has_secret_name(path.as_posix()) or name.endswith(_GIT_CONFIG) or _has_private_key(path)):
         return True
     parents = [parent for parent in reversed(path.parents) if parent.is_relative_to(root.resolve())]
     verdict = _decide([rule for each in parents for rule in _rules(each / ".musterignore", each)], path, path.is_dir())
@@ -151,13 +158,30 @@ def _expression_of(token: str) -> str:
     return _WILDCARDS.get(token) or re.escape(token.removeprefix("\\") or token)
 
 
-def _reject_secret(path: Path, name: str) -> None:
+def _has_private_key(path: Path) -> bool:
+    if not _POSSIBLE_KEY_FILE.search(path.name):
+        return False
+    try:
+        status = path.lstat()
+        is_possible = stat.S_ISREG(status.st_mode) and status.st_size in _KEY_BYTES
+        return is_possible and bool(_PRIVATE_KEY.search(path.read_bytes()))
+    except OSError:
+        # The step that sends the file reports that it is unreadable.
+        return False
+
+
+def _is_likely_secret(path: Path, name: str) -> bool:
     is_certain = _SECRET_FILE.search(path.as_posix())
-    is_possible = _POSSIBLE_SECRET_FILE.search(path.as_posix()) or name.endswith(_GIT_CONFIG)
-    if not (is_certain or is_possible) or path.is_symlink() or not path.is_file():
-        return
+    if not (is_certain or _POSSIBLE_SECRET_FILE.search(path.as_posix()) or name.endswith(_GIT_CONFIG)):
+        return _has_private_key(path)
+    if path.is_symlink() or not path.is_file():
+        return False
     size = path.stat().st_size
-    if size > 0 and (is_certain or (size <= _SECRET_BYTES_MAX and _SECRET_CONTENT.search(path.read_bytes()))):
+    return size > 0 and bool(is_certain or (size <= _SECRET_BYTES_MAX and _SECRET_CONTENT.search(path.read_bytes())))
+
+
+def _reject_secret(path: Path, name: str) -> None:
+    if _is_likely_secret(path, name):
         suggestion = f"add a line to .musterignore: '{name}' omits it, and '!{name}' sends it"
         raise MusterError("INVALID_ARGUMENT", f"{name} may contain secrets", "nothing was sent", suggestion)
 

@@ -86,7 +86,7 @@ export function scanProject(directory: string, scope: ProjectScope): ScannedProj
     if (isChosen) return true;
     const isPrivate =
       (name.startsWith('.') && rules.ignoresByName(ruled)) ||
-      (stats.isFile() && isLikelySecret(textOf(root) + path, local, stats.size));
+      (stats.isFile() && isLikelySecret([textOf(root) + path], local, stats.size));
     return !(isPrivate && likelySecrets.push(path));
   }
 

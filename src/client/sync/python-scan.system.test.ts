@@ -42,12 +42,17 @@ test('ignore files, tracked files and likely secrets have the same effect', asyn
     '.musterignore',
     'a/b/.musterignore',
   ];
-  const secret = fc.constantFrom('b/.env', 'b/.env.example', 'b/tls.key', 'b/notes', 'b/readme');
-  const tree = fc.tuple(secret, ...places.map(() => file));
+  const secret = fc.constantFrom(
+    ...'.env .env~ .env.example secrets.yaml tls.key notes notes.txt notes.md a.py a.c'
+      .split(' ')
+      .map((name) => `b/${name}`),
+  );
+  const content = fc.constantFrom('token=1', `-----BEGIN PRIVATE KEY-----\n${'A'.repeat(90)}`);
+  const tree = fc.tuple(secret, content, ...places.map(() => file));
   const property = fc.property(fc.array(tree, { minLength: 10, maxLength: 10 }), (trees) => {
-    const roots = trees.flatMap(([name, ...texts]) => {
+    const roots = trees.flatMap(([name, text, ...texts]) => {
       const cwd = mkdtempSync(join(scratch, 'repository-'));
-      writeTree(cwd, { ...Object.fromEntries(files), [name]: 'token=1' });
+      writeTree(cwd, { ...Object.fromEntries(files), [name]: text });
       execFileSync('sh', ['-c', 'git init; git add a/b/x.log'], { cwd, stdio: 'ignore' });
       writeTree(cwd, Object.fromEntries(places.map((place, at) => [place, texts[at] ?? ''])));
       return [cwd, join(cwd, 'a')];

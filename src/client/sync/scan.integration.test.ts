@@ -82,19 +82,32 @@ test('.musterignore overrides .gitignore in both directions, but never includes 
 });
 
 test('likely secrets are recognised by name, and key files by content', () => {
+  const key = `-----BEGIN PRIVATE KEY-----\n${'A'.repeat(64)}\n-----END PRIVATE KEY-----\n`;
   const secrets = {
+    '#.env#': '1',
     '.env': '1',
+    '.env~': '1',
     'a/.env.local': '1',
     'a/id_rsa': '1',
+    'a/secrets.toml': '1',
+    deploy: key,
     'k.pem': 'PRIVATE KEY-----',
+    'key.txt': key,
+    kubeconfig: '1',
+    'myproj-1234.json': JSON.stringify({ type: 'service_account', private_key: key }),
     'prod.env': 'DB_PASSWORD=1',
+    'prod.env~': 'DB_PASSWORD=1',
+    'secrets.yaml': '1',
     'url.env': 'URL=https://u:p@host',
   };
   const others = {
     '.env.example': '1',
     'a/id_rsa.pub': '1',
     'c.pem': 'CERTIFICATE',
+    'check-key': `grep -e '-----BEGIN PRIVATE KEY-----' "$1"\n`.repeat(3),
     'env.py': '1',
+    'format.txt': key.replace(/A{64}/, '.'.repeat(64)),
+    'secrets.py': '1',
     'plain.env': 'PORT=1',
   };
   const { likelySecrets } = scanDirectory(repository({ ...secrets, ...others }));

@@ -71,7 +71,7 @@ export function scanDirectory(directory: string): ScannedDirectory {
       else if (
         stats.isFile() &&
         verdict !== 'included' &&
-        isLikelySecret(textOf(root) + text, local, stats.size)
+        isLikelySecret([textOf(root) + text], local, stats.size)
       )
         likelySecrets.push(text);
     }
@@ -121,8 +121,7 @@ export function scanInputDirectory(
   function guard(path: string, local: Buffer, stats: Stats, isFollowed: boolean): boolean {
     const text = textOf(path);
     const real = isFollowed ? textOf(rootOf(local).real) : String(local);
-    const isSecret =
-      stats.isFile() && [text, real].some((it) => isLikelySecret(it, local, stats.size));
+    const isSecret = stats.isFile() && isLikelySecret([text, real], local, stats.size);
     if (!isSecret && !isFollowed) return true;
     const verdict = ownVerdictOn(stats.isDirectory() ? `${text}/` : text);
     if (verdict === 'default') doubtful[isSecret ? 'likelySecrets' : 'followedLinks'].push(text);

@@ -8,30 +8,51 @@ import { withSlashes } from '../../lib/operating-system.ts';
 import { fileError } from '../errors.ts';
 
 const secretFile =
-  /(^|\/)(\.env(\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?|id_(rsa|dsa|ecdsa|ed25519)(_sk)?|\.(netrc|pypirc|pgpass|git-credentials)|\.aws\/credentials|\.kube\/config|\.docker\/config\.json|huggingface\/token|muster\/clusters\.json|\.gnupg\/.+|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate))$/;
+  /(^|\/)#?(\.env([-_](bak|backup|old)|\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?|id_(rsa|dsa|ecdsa|ed25519)(_sk)?|\.(netrc|pypirc|pgpass|git-credentials)|\.aws\/credentials|\.kube\/config|\.docker\/config\.json|huggingface\/token|muster\/clusters\.json|\.gnupg\/.+|(credentials|kaggle|client_secret[^/]*)\.json|\.?secrets\.(ya?ml|toml|json)|kubeconfig(\.ya?ml)?|[^/]+\.(p12|pfx|kdbx|tfstate|kubeconfig))[~#]?$/;
 /** Files that are secret only if their content matches `secretContent`. */
 const possibleSecretFile =
-  /(\.(pem|key|npmrc|env|envrc)|(service[-_]?account|[-_]key)[^/]*\.json|(^|\/)\.ssh\/.+)$/;
+  /(\.(pem|key|npmrc|env|envrc)([~#]|\.bak)?|(service[-_]?account|[-_]key)[^/]*\.json|(^|\/)\.ssh\/.+)$/;
 const secretContent =
   /PRIVATE KEY-----|https?:\/\/([^\s/@]{12,}|[^\s/@:]+:[^\s/@$]+)@|authorization: |(_auth|token|secret|password|api_?key)\w*=[^\s$]/i;
 const secretBytesMax = 64 << 10;
+/** The other files that are searched for `privateKey`, if their size fits one. */
+const possibleKeyFile = /((^|\/)\.?[^/.]+|\.(txt|json))$/;
+/** A PEM header with the start of its key, also in a JSON string such as that of a service account. */
+const privateKey = /PRIVATE KEY-----(\s|\\[rn])+(Proc-Type:|[A-Za-z0-9+/]{40})/;
+/** An Ed25519 key has 119 bytes, and an RSA key of 8192 bits about 6,400. */
+const keyBytes = { min: 100, max: 8 << 10 };
 
 /** Whether the name of a file suggests that it holds credentials. */
 export function hasSecretName(path: string): boolean {
   return secretFile.test(path) || possibleSecretFile.test(path);
 }
 
-/** @param path The file's real path, or a name under which it would be sent. */
-export function isLikelySecret(path: string, local: string | Buffer, sizeBytes: number): boolean {
+/** @param paths The file's real path, and the names under which it would be sent. */
+export function isLikelySecret(
+  paths: readonly string[],
+  local: string | Buffer,
+  sizeBytes: number,
+): boolean {
   if (sizeBytes === 0) return false;
-  if (secretFile.test(path)) return true;
+  if (paths.some((path) => secretFile.test(path))) return true;
   // The address of a Git remote can contain a token.
-  const isPossible = possibleSecretFile.test(path) || path.endsWith('.git/config');
-  if (sizeBytes > secretBytesMax || !isPossible) return false;
+  if (!paths.some((path) => possibleSecretFile.test(path) || path.endsWith('.git/config')))
+    return paths.some((path) => possibleKeyFile.test(path)) && hasPrivateKey(local, sizeBytes);
+  if (sizeBytes > secretBytesMax) return false;
   try {
     return secretContent.test(readFileSync(local, 'latin1'));
   } catch (error) {
     throw fileError(error, local);
+  }
+}
+
+function hasPrivateKey(local: string | Buffer, sizeBytes: number): boolean {
+  if (sizeBytes < keyBytes.min || sizeBytes > keyBytes.max) return false;
+  try {
+    return privateKey.test(readFileSync(local, 'latin1'));
+  } catch {
+    // The step that sends the file reports that it is unreadable.
+    return false;
   }
 }
 
@@ -50,8 +71,6 @@ export function needsConsent(local: string, isTyped: boolean): boolean {
   }
   if (isTyped && (hasSecretName(withSlashes(local)) || basename(real) === basename(local)))
     return false;
-  return [withSlashes(local), real].filter(hasSecretName).some((name) => {
-    const stats = statSync(real);
-    return stats.isFile() && isLikelySecret(name, real, stats.size);
-  });
+  const stats = statSync(real, { throwIfNoEntry: false });
+  return stats?.isFile() === true && isLikelySecret([withSlashes(local), real], real, stats.size);
 }
