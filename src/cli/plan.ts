@@ -63,9 +63,12 @@ export async function reviewPlan(
   plan: ChangePlan,
   flags: PlanFlags,
 ): Promise<PlanConsent | number> {
-  const { plan_id: id, action, changes, losses } = plan;
+  const { plan_id: id, action, changes, losses, warnings = [] } = plan;
   if ((flags.plan ?? id) !== id) throw stalePlan(`the ${subject}`);
-  const text = changeText(`${action} ${subject}`, changes, losses);
+  const text = [
+    changeText(`${action} ${subject}`, changes, losses),
+    ...warnings.map((it) => printable(`! ${it}`)),
+  ].join('\n  ');
   if (flags.dryRun) {
     await (cli.format === 'json' ? cli.writeJson(plan) : cli.out.write(`${text}\n`));
     await planIdNote(cli, id);

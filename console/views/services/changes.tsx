@@ -112,6 +112,11 @@ export function PlannedForm({
             Plan: {changes.length === 0 ? 'no changes' : 'update the service'}
           </h3>
           <Diff changes={changes} />
+          {shown.plan.warnings?.map((text) => (
+            <p key={text} class="notice warning-edge">
+              {text}
+            </p>
+          ))}
           {changes.some(({ field }) => field === 'version') ? (
             <p class="muted">The replicas are replaced. To undo the change, use “Roll back”.</p>
           ) : null}

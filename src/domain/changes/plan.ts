@@ -23,6 +23,9 @@ export const ChangePlan = Type.Object({
     description:
       'the volumes, secrets and sign-in that are dropped; each must be in `confirmed_losses`',
   }),
+  warnings: Type.Optional(
+    Type.Array(Type.String(), { description: 'why a listed change may not take effect' }),
+  ),
 });
 export type ChangePlan = Wire<typeof ChangePlan>;
 

@@ -1288,6 +1288,13 @@ test('a deployment that its data cannot follow is refused, and the advice moves 
     assert.match(await muster(line, 1), refusal);
   assert.equal(stored().generation, 1);
   await muster('deploy nb --dry-run --stateless --on next -- db');
+  const input = `--dry-run --input ${import.meta.filename}`;
+  assert.match(
+    await muster(`services update nb ${input}`),
+    /! if nb has changed one of these files/,
+  );
+  for (const flags of [`${input} --stateless`, '--dry-run --env A=1'])
+    assert.doesNotMatch(await muster(`services update nb ${flags}`), /its own copy/);
   const advice = await muster('volumes move nb next --stop', 1);
   const [stop = '', update = ''] = advice.match(/(?<=`muster )[^`]+/g) ?? [];
   for (const line of [stop, 'volumes move nb next --stop', `${update} -d`]) await muster(line);

@@ -39,6 +39,18 @@ export function comparedServices(stored: ServiceRecord | undefined, next: Servic
   ] as const;
 }
 
+/** The controller does not know which inputs a replica has changed, so the warning is conditional. */
+export function keptInputWarning(
+  { name, dataVolume }: ServiceRecord,
+  changes: readonly FieldChange[],
+): string | undefined {
+  const sendsFiles = changes.some(
+    ({ field, after }) => after !== null && /^(inputs|input_directories|sync)\./.test(field),
+  );
+  if (!dataVolume || !sendsFiles) return undefined;
+  return `if ${name} has changed one of these files, it keeps its own copy; to use the new one, run: muster exec ${name} -- rm FILE && muster services restart ${name}`;
+}
+
 interface WithImage {
   readonly spec: TaskSpec;
   readonly image?: string | null | undefined;
