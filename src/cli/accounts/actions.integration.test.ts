@@ -90,6 +90,15 @@ test('an admin sets a user’s fair-share weight and task limit', async () => {
   }
 });
 
+test('a login by invitation names --cluster if MUSTER_HOME would hide it', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'cli-login-'));
+  t.after(() => rm(directory, { recursive: true, force: true }));
+  const invite = await runCli(['users', 'invite', 'alice', '--quiet'], { env: alice });
+  const env = { XDG_CONFIG_HOME: directory, MUSTER_JOIN: invite.stdout.trim() };
+  const { stderr } = await runCli(['login'], { env, home: join(directory, 'none') });
+  assert.match(stderr, /^signed in to (\S+) as alice .*; to use it, pass --cluster \1/);
+});
+
 test('login enables remote use of a cluster and stores the key with mode 0600', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'cli-login-'));
   t.after(() => rm(directory, { recursive: true, force: true }));

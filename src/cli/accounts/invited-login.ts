@@ -8,6 +8,7 @@ import { errorText, MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Cli } from '../cli.ts';
 import { canPrompt, promptLine, readNewPassword } from '../prompt.ts';
+import { noteSignedIn } from './signed-in-note.ts';
 
 export async function loginByInvitation(cli: Cli, text: string): Promise<void> {
   const code = decodeJoinCode(text);
@@ -22,7 +23,7 @@ export async function loginByInvitation(cli: Cli, text: string): Promise<void> {
   const node = findLocalNode(cli.env, process.getuid?.());
   const { login, server } = await redeemInvitation(code.value, hostname(), node);
   const cluster = saveLogin(cli.env, login, { server });
-  await cli.note(printable(`signed in to ${cluster} as ${login.user} (${login.role})`));
+  await noteSignedIn(cli, cluster, `${login.user} (${login.role})`);
   if (login.has_password || !canPrompt(cli)) return;
   const later = `to set a password later: muster users passwd ${printable(login.user)}`;
   if (!/^y(es)?$/i.test(await promptLine('Set a password, to sign in on other devices? [y/N] ')))

@@ -29,6 +29,7 @@ import type { Cli } from '../cli.ts';
 import { canPrompt, readSecret } from '../prompt.ts';
 import { columnsOf, fromNow, type View, viewOf } from '../render/column.ts';
 import { loginByInvitation } from './invited-login.ts';
+import { noteSignedIn } from './signed-in-note.ts';
 
 type Arguments = readonly string[];
 
@@ -61,7 +62,7 @@ export async function login(
   const fields = { user: name, password, device: hostname() };
   const issued = await requestLogin(node, fields, proxyOf(node, cli.env));
   const saved = save(cli, issued);
-  await cli.note(`signed in to ${saved} as ${issued.user} (${issued.role})`);
+  await noteSignedIn(cli, saved, `${issued.user} (${issued.role})`);
 }
 
 function save(cli: Cli, issued: Parameters<typeof saveLogin>[1], server?: string): string {
@@ -83,9 +84,7 @@ async function saveKey(cli: Cli, address: string): Promise<void> {
   try {
     const identity = await client.request('GET /session');
     const name = save(cli, { key, cluster: identity.cluster, controllers }, server);
-    const isDefault = defaultLoginName(cli.env, localNodeOf(cli)) === name;
-    const use = isDefault ? '' : `; to use it, pass --cluster ${name}`;
-    await cli.note(`signed in to ${name} as ${identityText(identity)}${use}`);
+    await noteSignedIn(cli, name, identityText(identity));
   } finally {
     await client.close();
   }
