@@ -94,17 +94,29 @@ const fileError = (action: 'read' | 'write', path: string) => (error: unknown) =
   });
 };
 
+/** Returns the volume with this name, or else the only volume of the service with this name. */
+async function volumeNameOf(cli: Cli, name: string): Promise<string> {
+  const volumes = await cli.request('GET /volumes');
+  if (volumes.some((it) => it.name === name)) return name;
+  const used = volumes.flatMap((it) => (!it.is_cache && it.used_by.includes(name) ? it.name : []));
+  if (used.length <= 1) return used[0] ?? name;
+  throw new MusterError('INVALID_ARGUMENT', `${name} has several volumes`, {
+    suggestion: `export one of them: ${used.join(', ')}`,
+  });
+}
+
 export async function exportVolume(
   cli: Cli,
-  [name = '', path = '-']: Arguments,
+  [given = '', path = '-']: Arguments,
   { live, maxPause }: CopyFlags,
 ): Promise<void> {
   if (path === '-' && cli.out.isTty) {
     throw new MusterError('INVALID_ARGUMENT', 'cannot write an archive to a terminal', {
-      suggestion: `name a file: muster volumes export ${name} ${name}.tar`,
+      suggestion: `name a file: muster volumes export ${given} ${given}.tar`,
     });
   }
   if (path !== '-') await access(dirname(path), constants.W_OK).catch(fileError('write', path));
+  const name = await volumeNameOf(cli, given);
   const archive: AsyncIterable<Buffer> = await (await cli.client()).exportVolume(
     name,
     definedFields({ live, max_pause_ms: maxPause }),

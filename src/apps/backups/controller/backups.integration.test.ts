@@ -1302,3 +1302,9 @@ test('a deployment that its data cannot follow is refused, and the advice moves 
   await untilProven();
   assert.match(await muster('services rollback nb', 1), /could not run on next/);
 });
+
+test('an export takes the name of a service that has one volume', async () => {
+  await deploy('single');
+  await muster(`volumes export single ${cluster.home}/single.tar`);
+  assert.ok(node.jobs.some((it) => it.action === 'export' && it.name === 'single-data'));
+});
