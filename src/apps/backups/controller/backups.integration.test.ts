@@ -1308,3 +1308,10 @@ test('an export takes the name of a service that has one volume', async () => {
   await muster(`volumes export single ${cluster.home}/single.tar`);
   assert.ok(node.jobs.some((it) => it.action === 'export' && it.name === 'single-data'));
 });
+
+test('a scale-down reports the new number of replicas', async (t) => {
+  const skipping = setInterval(skipReadiness, 20);
+  t.after(() => clearInterval(skipping));
+  await muster('deploy pair -r 2 --cpus 0.1 --memory 16m -- db');
+  assert.match(await muster('services scale pair 1'), /running with 1 replica\b/);
+});
