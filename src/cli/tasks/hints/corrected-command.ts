@@ -1,7 +1,7 @@
 /** Finds the packages and inputs that a failed command lacks, and prints it with them. */
 import { existsSync, readdirSync } from 'node:fs';
 import { ignoredPartFinder } from '../../../client/sync/scan.ts';
-import { hasSecretName } from '../../../client/sync/secrets.ts';
+import { hasSecretName, needsConsent } from '../../../client/sync/secrets.ts';
 import type { Element } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { isMachineLocal } from '../../../domain/tasks/changed-files.ts';
 import { shellWords } from '../../../lib/command-text.ts';
@@ -113,7 +113,9 @@ function missingInput({ spec, known, errorText }: Failure, call: Call, cli: Pick
   if (spec.sync && !ignoredPartOf) return undefined;
   const path = paths
     .flatMap((it) => innerPath(it) ?? [])
-    .filter((it) => isFile(it) && !known.includes(it) && !hasSecretName(it) && !isMachineLocal(it))
+    .filter((it) => isFile(it) && !known.includes(it) && !isMachineLocal(it))
+    // `--input` counts as consent.
+    .filter((it) => !hasSecretName(it) && !needsConsent(it, false))
     .find((it) => ignoredPartOf === undefined || ignoredPartOf(it) !== undefined);
   const ignored = path && ignoredPartOf?.(path);
   if (path === undefined) return undefined;
