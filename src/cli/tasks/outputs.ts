@@ -160,13 +160,15 @@ export class Downloads {
    *   where an undeclared output could replace it.
    */
   async retained(
-    task: Pick<TaskView, 'id' | 'is_untrusted' | 'ended_at' | 'only_on_node'>,
+    task: TaskView,
     glob: string | null,
     options: Omit<Options, 'selection'> = {},
   ): Promise<Delivered> {
     const archive = await this.#openRetained(task.id, glob ?? '*');
+    let inputs: Promise<ReadonlyMap<string, string>> | undefined;
+    const inputAt = async (path: string) => (await (inputs ??= this.#inputsOf(task.id))).get(path);
     const delivered = await this.#transfer([archive.file], options.signal, (delivery, progress) =>
-      delivery.saveRetained(task, archive, { ...options, ...progress, glob }),
+      delivery.saveRetained(task, archive, { ...options, ...progress, glob, inputAt }),
     );
     const skipped = delivered.withheld.filter(({ isFailure }) => isFailure);
     this.#note(
@@ -177,6 +179,23 @@ export class Downloads {
       details: namesOf(skipped, skipped.length),
       suggestion: 'name them to replace them, or choose another directory with --into',
     });
+  }
+
+  /** Resolves with the fingerprints of a task's inputs by path, or with none after their expiry. */
+  async #inputsOf(id: string): Promise<ReadonlyMap<string, string>> {
+    const { listInputs } = await import('../sweeps/run-inputs.ts');
+    const { fingerprintOf } = await import('../../domain/tasks/originals.ts');
+    // The result of an item has no spec.
+    const inputs = await this.#client
+      .request('GET /tasks/:id', { id })
+      .then((task) => listInputs(this.#client, task))
+      .catch(() => []);
+    return new Map(
+      inputs.map(({ path, sha256, link }) => [
+        path,
+        fingerprintOf({ sha256: sha256 ?? undefined, link: link ?? undefined }),
+      ]),
+    );
   }
 
   async #openRetained(id: string, glob?: string) {

@@ -348,6 +348,28 @@ test('with --discard-changes, files come back with the printed command, and Must
   assert.deepEqual(keptIn(directory), ['old']);
 });
 
+test('a retained file replaces only what its task started from, or its own earlier result', async () => {
+  const directory = project({ db: 'rows' });
+  const script = 'head -c 9 /dev/urandom >"$(echo db)"';
+  await succeed(directory, 'run', '--every', '@yearly', '--name', 'unsent', 'sh', '-c', script);
+  assert.notEqual((await fetchNextRun(directory, 'unsent')).code, 0);
+  assert.deepEqual(readTree(directory), { db: 'rows' });
+  fs.rmSync(join(directory, 'db'));
+  for (const _ of [1, 2]) assert.equal((await fetchNextRun(directory, 'unsent')).code, 0);
+
+  writeTree(directory, { db: 'sent' });
+  const flags = ['--detach', '--sync', '--discard-changes'];
+  const id = (await succeed(directory, 'run', ...flags, 'sh', '-c', script)).stdout.trim();
+  writeTree(directory, { db: 'edited' });
+  assert.match((await muster(directory, 'fetch', id, '--all', '--follow')).stderr, /skipped files/);
+  assert.deepEqual(readTree(directory), { db: 'edited' });
+});
+
+async function fetchNextRun(directory: string, schedule: string) {
+  const id = (await succeed(directory, 'schedules', 'run', schedule)).stdout.trim();
+  return await muster(directory, 'fetch', id, '--follow');
+}
+
 test('an input directory stops at secrets and at links that leave it', async () => {
   const directory = project({ 'app/.env': 'A=1', 'app/main': 'x', 'keys/k': 'key' });
   fs.symlinkSync('../keys', join(directory, 'app/keys'));

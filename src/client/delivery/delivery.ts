@@ -39,7 +39,7 @@ import { LocalDirectory } from './local-directory.ts';
 import { merge } from './merge.ts';
 import type { RetainedArchive } from './retained-files.ts';
 import { type Selection, selectOutputs } from './selection.ts';
-import { type EndedTask, TaskChanges } from './task-changes.ts';
+import { type EndedTask, type InputAt, TaskChanges } from './task-changes.ts';
 
 export interface DeliveryOptions {
   readonly selection: Selection;
@@ -116,7 +116,7 @@ export function describeWithheld(
 /** The state of one call that saves files. */
 interface Transfer extends DeliveryOptions {
   readonly delivered: Delivered;
-  /** Undefined for files that are not outputs. The user has requested those, so they replace local ones. */
+  /** Undefined for a checkpoint, and for retained files that the user has named. They replace local ones. */
   readonly changes: TaskChanges | undefined;
   readonly followsLinks: boolean;
 }
@@ -214,19 +214,27 @@ export class Delivery {
 
   /** Saves files that the task's node retains. With a `glob` of null, the archive has all of them. */
   async saveRetained(
-    task: Pick<EndedTask, 'id' | 'is_untrusted' | 'ended_at' | 'only_on_node'>,
+    task: EndedTask,
     archive: RetainedArchive,
     {
       glob,
+      inputAt,
       ...options
-    }: Omit<DeliveryOptions, 'read' | 'selection'> & { readonly glob: string | null },
+    }: Omit<DeliveryOptions, 'read' | 'selection'> & {
+      readonly glob: string | null;
+      readonly inputAt?: InputAt;
+    },
   ): Promise<Delivered> {
     // The controller marks only the result of an untrusted node, so a running task has no mark.
     const takesChanges = task.ended_at !== null && !task.is_untrusted;
     const selection =
       glob === null ? { patterns: [], takesChanges, takesNew: true } : { patterns: [glob] };
     const delivered = nothingDelivered();
-    const transfer = { ...options, selection, delivered, changes: undefined, followsLinks: false };
+    const changes =
+      glob === null
+        ? new TaskChanges(this.directory, this.#delivered, task, options.values, inputAt)
+        : undefined;
+    const transfer = { ...options, selection, delivered, changes, followsLinks: false };
     await this.#saveArchive(glob === null ? task : undefined, archive, transfer);
     return delivered;
   }

@@ -27,6 +27,9 @@ export type EndedTask = Pick<TaskView, 'id' | 'outputs' | 'output_metadata'> &
     >
   >;
 
+/** Resolves with the fingerprint of the input that a task has received at a path, if there is one. */
+export type InputAt = (path: string) => Promise<string | undefined>;
+
 export interface Decision {
   readonly verdict: Verdict;
   /** The local file is an earlier result, of which only the last version is worth keeping. */
@@ -45,13 +48,18 @@ export class TaskChanges {
   readonly #keys: readonly string[];
   readonly #directory: LocalDirectory;
   readonly #delivered: DeliveredFiles;
+  readonly #inputAt: InputAt | undefined;
 
-  /** @param values The values of the task's item, if it has one. */
+  /**
+   * @param values The values of the task's item, if it has one.
+   * @param inputAt Needed for files that are not outputs, because the node reports no originals for those.
+   */
   constructor(
     directory: LocalDirectory,
     delivered: DeliveredFiles,
     task: EndedTask,
     values: readonly string[] | undefined,
+    inputAt?: InputAt,
   ) {
     const { id, array, index, command = [], spec, output_metadata: metadata } = task;
     const packed = metadata?.originals;
@@ -67,6 +75,7 @@ export class TaskChanges {
     this.#keys = [keyOf(command), ...(subject ? [keyOf(subject)] : [])];
     this.#directory = directory;
     this.#delivered = delivered;
+    this.#inputAt = inputAt;
   }
 
   get isPartial(): boolean {
@@ -85,11 +94,13 @@ export class TaskChanges {
     const directory = this.#directory;
     const { output_metadata: metadata, is_untrusted: isUntrusted = false } = this.#task;
     // Any other place is one that the user has chosen for the results, and the task has nothing from it.
-    const isOrigin = directory.isCurrent && path === taskPath && this.originals !== undefined;
-    const original = isOrigin ? this.originals.get(path)?.fingerprint : undefined;
-    const isLink = (result ?? original)?.startsWith('>') ?? false;
+    const isOrigin =
+      directory.isCurrent && path === taskPath && (this.originals ?? this.#inputAt) !== undefined;
+    const reported = isOrigin ? this.originals?.get(path)?.fingerprint : undefined;
+    const isLink = (result ?? reported)?.startsWith('>') ?? false;
     const local = await directory.fingerprintAt(path, { followsLink: !isLink });
     const differs = local !== undefined && local !== result;
+    const original = reported ?? (isOrigin && differs ? await this.#inputAt?.(path) : undefined);
     const earlier = differs ? this.#earlierResult(path, local) : undefined;
     const isItem = isOrigin && this.#items.some((it) => `${path}/`.startsWith(`${it}/`));
     const verdict = merge({
@@ -97,7 +108,7 @@ export class TaskChanges {
       result,
       local,
       isOwnResult: earlier !== undefined,
-      isNamed: isNamed || !isOrigin,
+      isNamed: isNamed || !isOrigin || this.#isDeclared(path),
       isIgnored: differs && (metadata?.omits_ignored === true || directory.isInCache(path)),
       isItem: isItem && original !== undefined,
       isPartial: this.isPartial,
@@ -123,8 +134,7 @@ export class TaskChanges {
     const { array, spec } = this.#task;
     const isNew = !this.originals?.has(path);
     // A declared file may be replaced anyway, so it is no reason to create Muster's own directory.
-    const declared = spec?.outputs?.filter((it) => it !== '.') ?? [];
-    if (isNew && !array && !spec?.reuse && matchesPatterns(declared, path)) return;
+    if (isNew && !array && !spec?.reuse && this.#isDeclared(path)) return;
     this.#delivered.add({
       path,
       fingerprint,
@@ -134,6 +144,10 @@ export class TaskChanges {
       ...(isNew && { is_new: true }),
       ...(this.isPartial && { is_partial: true }),
     });
+  }
+
+  #isDeclared(path: string): boolean {
+    return matchesPatterns(this.#task.spec?.outputs?.filter((it) => it !== '.') ?? [], path);
   }
 
   /** Returns the entry of a local file that this work, or an earlier run of it, has delivered. */
