@@ -36,11 +36,12 @@ export async function createSchedule(
   else await cli.showOne(scheduleView, schedule);
   const next = schedule.next_at === null ? 'never' : localTime(schedule.next_at, schedule.zone);
   printStatus(cli, `muster: first run: ${next} (${schedule.zone})`);
-  const hasFiles = localFlags(options.input).length > 0 && (spec.inputs ?? spec.input_directories);
-  const flag = spec.sync ? '--sync' : hasFiles && '--input';
-  if (flag)
+  const hasInput = localFlags(options.input).length > 0;
+  const hasFiles = spec.sync ?? spec.input_directories ?? spec.inputs?.some((it) => !it.directory);
+  const source = options.sync ? '--sync' : hasInput ? '--input' : 'its command';
+  if (hasFiles && (hasInput || !spec.share_batch))
     await cli.note(
-      `muster: every run gets the files of ${flag} as they are today; ${spec.share_batch ? 'only the files of the items come from --share' : 'to process the files of each day, use: muster map --share NAME --every …'}`,
+      `muster: every run gets the files of ${source} as they are today; ${spec.share_batch ? 'only the files of the items come from --share' : 'to process the files of each day, use: muster map --share NAME --every …'}`,
     );
   return 0;
 }

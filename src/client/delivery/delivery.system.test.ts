@@ -365,6 +365,22 @@ test('a retained file replaces only what its task started from, or its own earli
   assert.deepEqual(readTree(directory), { db: 'edited' });
 });
 
+test('a schedule gets the files that its command names, and no project', async () => {
+  const directory = project({
+    log: 'start\n',
+    'data/a': '1\n',
+    job: '#!/bin/sh\nls; cat $1/a',
+    other: '',
+  });
+  const args = ['run', '--every', '@yearly', '--name', 'named', 'sh', '-c', './job data >>log'];
+  assert.match(
+    (await succeed(directory, ...args)).stderr,
+    /files of its command as they are today/,
+  );
+  assert.equal((await fetchNextRun(directory, 'named')).code, 0);
+  assert.equal(readTree(directory)['log'], 'start\ndata\njob\nlog\n1\n');
+});
+
 async function fetchNextRun(directory: string, schedule: string) {
   const id = (await succeed(directory, 'schedules', 'run', schedule)).stdout.trim();
   return await muster(directory, 'fetch', id, '--follow');
