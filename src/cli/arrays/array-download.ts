@@ -158,8 +158,10 @@ export class ArrayDownload {
     const isMerged = stored !== undefined && !stored.withheld.some(({ isFailure }) => isFailure);
     this.#isDelivered.set(index, isMerged && retained !== undefined);
     if (stored?.appended.length) this.#appenders.push(index);
-    if (isMerged && isInPlace(result, stored))
-      this.#recorder?.add(result, [...stored.files, ...stored.present], stdout);
+    if (!isMerged || !isInPlace(result, stored)) return;
+    // In another directory, a joined file replaces the earlier one, so it needs the additions of all items.
+    if (stored.appended.length === 0 || (await this.#downloads.delivery()).directory.isCurrent)
+      this.#recorder?.add(result, stored, stdout);
   }
 
   /** Reports the files that have been saved since the last call to the controller, and records them. */
@@ -172,6 +174,8 @@ export class ArrayDownload {
   /** Call this when no further result will be added, also after a failure. */
   async finish(): Promise<void> {
     await this.confirm();
+    if (this.#appenders.length > 0)
+      await this.#recorder?.saveAppenders((await this.#downloads.delivery()).joinedHashes);
     await this.#downloads.finish();
     if (this.#hasItemDirectories)
       await this.#recorder?.move((await this.#downloads.delivery()).clashes.moved);
@@ -270,8 +274,9 @@ export class ArrayDownload {
     this.#unclaimed = undefined;
     if (skipped === undefined) return;
     const { clashes } = await this.#downloads.delivery();
-    for (const [index, { results }] of skipped.entries)
-      for (const state of results) clashes.claim(index, state[0], hashIn(state));
+    for (const [index, { results, appended }] of skipped.entries)
+      for (const state of results)
+        if (!appended?.includes(state[0])) clashes.claim(index, state[0], hashIn(state));
   }
 
   /** Writes the values of each item that has got a directory beside it, where no output has that name. */
@@ -312,7 +317,7 @@ function subdirectoryOf(task: TaskView, array: JobArrayView): string | undefined
 /** Whether the directory now has everything that a local run of the item would have left in it. */
 function isInPlace(
   { task, declared_outputs: declared = [] }: JobArrayResultView,
-  { appended, withheld }: Delivered,
+  { withheld }: Delivered,
 ): boolean {
   const { changed_files: changes, undeclared_files: retained, output_metadata: metadata } = task;
   const isOnNode = changes ? changes.problem !== undefined : Boolean(retained?.examples.length);
@@ -320,7 +325,6 @@ function isInPlace(
     !(declared.includes('.') && (isOnNode || task.is_untrusted)) &&
     // The record has only regular files.
     metadata?.links === undefined &&
-    withheld.every(({ savedIn }) => savedIn === undefined) &&
-    appended.length === 0
+    withheld.every(({ savedIn }) => savedIn === undefined)
   );
 }

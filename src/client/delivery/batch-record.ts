@@ -23,6 +23,8 @@ export interface RecordEntry {
   readonly results: readonly FileState[];
   /** The paths of the results that were among the synced files before the item ran. */
   readonly edited?: readonly string[];
+  /** The paths of the results that the item has appended to. They stay valid while they only grow. */
+  readonly appended?: readonly string[];
   /** The digests of the parts of a synced directory that the item depends on. See `SyncedTree.digests`. */
   readonly digests?: Readonly<Record<string, string>>;
   /** The key of an entry with further dependencies. */
@@ -130,7 +132,8 @@ function liveEntries(entries: ReadonlyMap<string, RecordEntry>): readonly Record
   const writers = new Map<string, RecordEntry>();
   for (const entry of entries.values())
     for (const [path] of entry.results) writers.set(path, entry);
-  const current = new Set(writers.values());
+  const appenders = entries.values().filter(({ appended }) => appended !== undefined);
+  const current = new Set([...writers.values(), ...appenders]);
   const recipes = new Set(current.values().map(({ recipe }) => recipe));
   return [...entries.values()].filter(
     (entry) => current.has(entry) || (entry.results.length === 0 && recipes.has(entry.recipe)),

@@ -133,6 +133,8 @@ type IsUnchanged = (entry: SavedFile, position?: number) => boolean;
 export class Delivery {
   readonly directory: LocalDirectory;
   readonly clashes: Clashes;
+  /** By path, the hashes of the joined files that hold all additions which have been confirmed. */
+  readonly joinedHashes = new Map<string, string>();
   readonly #id: string;
   readonly #delivered: DeliveredFiles;
   readonly #additions = new Additions();
@@ -275,6 +277,7 @@ export class Delivery {
     for (const { path, content, original } of this.#additions.grown()) {
       const sha256 = hash('sha256', content);
       const result = fingerprintOf({ sha256 });
+      this.joinedHashes.delete(path);
       const place: Place = async (downloaded, target) => {
         const local = await directory.fingerprintAt(path, { followsLink: true });
         const earlier = this.#delivered.entries.get(path);
@@ -288,6 +291,7 @@ export class Delivery {
         const isSuperseded = local !== undefined && this.#joined.get(path) === local;
         await directory.replace(downloaded, target, path, sha256, { isSuperseded });
         this.#joined.set(path, result);
+        this.joinedHashes.set(path, sha256);
         this.#delivered.add({
           path,
           fingerprint: result,

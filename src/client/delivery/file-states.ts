@@ -1,5 +1,6 @@
 /** Recognises unchanged local files: by their metadata if possible, and otherwise by their content. */
-import { type Stats, statSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { createReadStream, type Stats, statSync } from 'node:fs';
 import { bytesOfPath } from '../../lib/byte-names.ts';
 import { hashFile } from '../files.ts';
 import { timestampResolutionMs } from '../hash-cache.ts';
@@ -80,6 +81,26 @@ export class FileChecker {
     return this.#contentOf(local, stats).then((found) =>
       found === content ? [path, current, content] : undefined,
     );
+  }
+
+  /** Like `check`, for a file that may have grown. Resolves with the same state if it still begins so. */
+  async checkStart(state: FileState, directory: string): Promise<FileState | undefined> {
+    const [path, , content] = state;
+    const local = `${directory}/${path}`;
+    const sizeBytes = Number.parseInt(content, 10);
+    if (statOf(local) === undefined) return undefined;
+    const read = async () => {
+      const hash = createHash('sha256');
+      // Without an encoding, the stream yields buffers.
+      const chunks: AsyncIterable<Buffer> | [] =
+        sizeBytes > 0 ? createReadStream(nativeOf(local), { end: sizeBytes - 1 }) : [];
+      for await (const chunk of chunks) hash.update(chunk);
+      return hash.digest('hex');
+    };
+    const key = `${sizeBytes}\0${local}`;
+    const found = this.#hashes.get(key) ?? read().catch(() => 'unreadable');
+    this.#hashes.set(key, found);
+    return (await found) === hashIn(state) ? state : undefined;
   }
 
   #contentOf(path: string, stats: Stats): Promise<string> {

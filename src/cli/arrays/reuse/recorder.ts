@@ -7,6 +7,8 @@ import type { Delivered } from '../../../client/delivery/delivery.ts';
 import { FileChecker, type FileState, resultState } from '../../../client/delivery/file-states.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import type { JobArrayResultView } from '../../../core/tasks/arrays/api.ts';
+import { appendedPaths } from '../../tasks/implied-inputs.ts';
+import { commandsOf } from '../../tasks/shell-commands.ts';
 import { type BatchPlan, keyOf } from './batch-plan.ts';
 import { allFiles, allLinks, mentionedPaths, namedPaths } from './synced-tree.ts';
 
@@ -18,6 +20,7 @@ const heldMax = 10_000;
 interface Pending {
   readonly result: JobArrayResultView;
   readonly results: readonly FileState[];
+  readonly appended: readonly string[];
   readonly printed: Buffer | undefined;
 }
 
@@ -29,6 +32,8 @@ export class Recorder {
   readonly #checker = new FileChecker();
   readonly #sharedKeys = new Set<string>();
   readonly #pending: Pending[] = [];
+  /** The entries of items that have appended to a file, whose state is known only at the end. */
+  readonly #appenders: RecordEntry[] = [];
   readonly #unlisted: ReadonlySet<string>;
   #hasResults: boolean;
 
@@ -46,12 +51,19 @@ export class Recorder {
    * Call this only for a completed item, all of whose files have been saved.
    * @param printed Its stored stdout, if that has been downloaded.
    */
-  add(result: JobArrayResultView, files: Delivered['files'], printed?: Buffer): void {
-    this.#hasResults ||= files.length > 0;
+  add(result: JobArrayResultView, saved: Delivered, printed?: Buffer): void {
+    const { appended } = saved;
+    const files = [...saved.files, ...saved.present];
+    this.#hasResults ||= files.length + appended.length > 0;
     if (result.stdout.size_bytes > stdoutBytesMax || this.#pending.length >= heldMax) return;
     const results = files.map(({ path, sha256 }) => resultState(this.#directory, path, sha256));
     // The stdout of all held items might not fit in memory.
-    this.#pending.push({ result, results, printed: this.#hasResults ? printed : undefined });
+    this.#pending.push({
+      result,
+      results,
+      appended,
+      printed: this.#hasResults ? printed : undefined,
+    });
   }
 
   /** Writes the entries. Call this when the files are on the disk. */
@@ -59,7 +71,24 @@ export class Recorder {
     if (!this.#hasResults) return;
     const entries: RecordEntry[] = [];
     for (const pending of this.#pending.splice(0))
-      entries.push(...(await this.#entriesOf(pending)));
+      for (const entry of await this.#entriesOf(pending))
+        (entry.appended ? this.#appenders : entries).push(entry);
+    await this.#record.append(entries);
+  }
+
+  /**
+   * Writes the entries of the items that have appended to a file. Call this after the last `save`.
+   * @param hashes See `Delivery.joinedHashes`.
+   */
+  async saveAppenders(hashes: ReadonlyMap<string, string>): Promise<void> {
+    const states = new Map(
+      [...hashes].map(([path, sha256]) => [path, resultState(this.#directory, path, sha256)]),
+    );
+    const entries = this.#appenders.splice(0).flatMap((entry) => {
+      const joined = entry.appended?.map((path) => states.get(path)) ?? [];
+      const isInPlace = joined.every((state) => state !== undefined);
+      return isInPlace ? { ...entry, results: [...entry.results, ...joined] } : [];
+    });
     await this.#record.append(entries);
   }
 
@@ -83,19 +112,27 @@ export class Recorder {
     await this.#record.append(corrected);
   }
 
-  async #entriesOf({ result, results, printed }: Pending) {
+  async #entriesOf({ result, results, appended, printed }: Pending) {
     const { task, values = [] } = result;
     const { recipe } = this.#plan;
     const index = task.index ?? 0;
     const stdout = printed ?? (await this.#stdoutOf(result));
     if (stdout === undefined) return [];
     // A file that the item has edited in place is compared as a result.
-    const written = new Set(results.map(([path]) => posix.join(this.#directory, path)));
+    const written = new Set([
+      ...results.map(([path]) => posix.join(this.#directory, path)),
+      ...appended,
+    ]);
     const own = (this.#plan.inputs[index] ?? []).filter(([path]) => !written.has(path));
     delete this.#plan.inputs[index];
+    // An item that has added nothing to a common file does not depend on the additions of the others.
     const shared = await this.#syncedPartOf(
       result,
-      new Set([...written, ...own.map(([path]) => path)]),
+      new Set([
+        ...written,
+        ...appendedPaths(commandsOf(task.command)),
+        ...own.map(([path]) => path),
+      ]),
     );
     const { versions = {} } = this.#plan.synced ?? {};
     const edited = [...written].filter(
@@ -107,6 +144,7 @@ export class Recorder {
       inputs: await this.#completed(own),
       results,
       ...(edited.length > 0 && { edited }),
+      ...(appended.length > 0 && { appended }),
       ...(shared && { uses: shared.key }),
       ...(task.installed_packages && { packages: task.installed_packages.sha256 }),
       ...(stdout.length > 0 && { stdout: await this.#record.saveStdout(stdout) }),

@@ -190,6 +190,29 @@ test('equal lines that two items append are both kept', async () => {
   assert.deepEqual(readTree(directory), { log: 'done\ndone\n' });
 });
 
+test('an item that appends to a common file is up to date while that file only grows', async () => {
+  for (const start of ['', 'start\n']) {
+    const directory = project({
+      'in/a': '1\n',
+      'in/b': '2\n',
+      'in/empty': '',
+      ...(start && { all: start }),
+    });
+    const batch = batchIn(directory, 'echo ran {} >&2; cat {} >> all');
+    const ranAfter = async (change: Tree) => {
+      writeTree(directory, change);
+      return (await batch('--reuse')).ran;
+    };
+    assert.equal((await ranAfter({})).length, 3);
+    assert.deepEqual(await ranAfter({}), []);
+    assert.deepEqual(await ranAfter({ 'in/c': '3\n' }), ['in/c']);
+    assert.equal(readTree(directory)['all'], `${start}1\n2\n3\n`);
+    assert.deepEqual(await ranAfter({ all: `${start}1\n2\n3\nmine\n` }), []);
+    await ranAfter({ all: '' });
+    assert.equal(readTree(directory)['all'], '1\n2\n3\n');
+  }
+});
+
 test('an equal error is printed once', async () => {
   const { stderr } = await muster(
     project(),

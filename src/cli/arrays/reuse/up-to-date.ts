@@ -120,7 +120,7 @@ export class EarlierResults {
   async #isValid(entry: RecordEntry, { synced }: Pick<BatchPlan, 'synced'>): Promise<boolean> {
     for (const [part, digest] of Object.entries(entry.digests ?? {}))
       if ((synced?.digests[part] ?? '') !== digest) return false;
-    const results = await this.#checked(entry.results, this.#directory);
+    const results = await this.#checked(entry.results, this.#directory, entry.appended);
     const inputs = results && (await this.#checked(entry.inputs, '.'));
     if (inputs === undefined || results === undefined) return false;
     if (inputs !== entry.inputs || results !== entry.results)
@@ -129,10 +129,12 @@ export class EarlierResults {
   }
 
   /** Resolves with the same list if no state is new, and with undefined if a file has changed. */
-  async #checked(states: readonly FileState[], directory: string) {
+  async #checked(states: readonly FileState[], directory: string, appended?: readonly string[]) {
     let refreshed: FileState[] | undefined;
     for (const [at, state] of states.entries()) {
-      const checked = this.#checker.check(state, directory);
+      const checked = appended?.includes(state[0])
+        ? this.#checker.checkStart(state, directory)
+        : this.#checker.check(state, directory);
       const current = checked === state ? state : await checked;
       if (current === undefined) return undefined;
       if (current[1] !== state[1]) (refreshed ??= [...states])[at] = current;
