@@ -33,7 +33,13 @@ export async function uploadsOf(
   if (!work.is_owner) return { files: [], submittedMs };
   if (!('outputs' in work)) {
     const query = { id, ...(isWhole && { with_completed: true }) };
-    return { files: (await cli.request('GET /arrays/:id/inputs', query)).inputs, submittedMs };
+    const { inputs } = await cli.request('GET /arrays/:id/inputs', query);
+    if (isWhole) return { files: inputs, submittedMs };
+    // The additions of items to one file can be joined only if all items start from the same version.
+    const { DeliveredFiles } = await import('../../client/delivery/delivered-files.ts');
+    const { entries } = new DeliveredFiles('.');
+    const files = inputs.filter(({ path }) => entries.get(path)?.source !== work.id);
+    return { files, submittedMs };
   }
   // A task that edits a file in place has changed the local one itself.
   const outputs = new Set(work.outputs.map(({ path }) => path));

@@ -408,6 +408,16 @@ test('the additions of items to one file are joined in the order of the list', a
   assert.deepEqual(readTree(directory), { sums: 'start\n6\n3\n1\n1\n' });
 });
 
+test('a retry with updated inputs replaces the addition of the failed item', async () => {
+  const directory = project({ log: 'start\n', a: '1', e: '', b: '1' });
+  const script = 'echo {} >>log; test -s {}';
+  await muster(directory, 'map', '--name', 'appends', script, ':::', 'a', 'e', 'b');
+  writeTree(directory, { e: '1' });
+  await succeed(directory, 'retry', 'appends', '--update-inputs');
+  await succeed(directory, 'fetch', 'appends', '--follow');
+  assert.equal(readTree(directory)['log'], 'start\na\ne\nb\n');
+});
+
 test('an item that fails does not replace its own file', async () => {
   const directory = project({ a: '1\n' });
   assert.equal((await muster(directory, 'map', 'echo 2 >>{}; touch b; false', ':::', 'a')).code, 1);
