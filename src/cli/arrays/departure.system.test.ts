@@ -146,6 +146,9 @@ test('a closed pipe cancels a job array', { skip }, async (t) => {
   const second = await startArray(terminal, './map | { head -n 1; exec <&-; echo closed$?; }');
   await terminal.untilShown(/closed0/);
   worker.end(second, { stdout: outputTail('second\n') });
+  const third = await worker.run();
+  await worker.next('task_cancel');
+  worker.end(third, {}, 'cancelled');
   await terminal.untilCommandEnds();
   assert.match(newestArray().cancelReason ?? '', /^cancelled by/);
 });

@@ -82,6 +82,15 @@ export class Departure {
     return await this.#reportDetached(this.#leftBy ?? 'SIGINT');
   }
 
+  /** Cancels the job array if the reader has closed the pipe. Rejects with any other error. */
+  async cancelIfUnread(error: unknown): Promise<void> {
+    if (!(error instanceof OutputClosed) || error.failure) throw error;
+    await delay(signalLagMs);
+    if (this.#leftBy || !error.isDeliberate) throw error;
+    this.cancelledBy ??= 'SIGPIPE';
+    await this.#cancel();
+  }
+
   /** Resolves with the exit code if the error needs no report. Otherwise rejects with it. */
   async afterFailure(error: unknown): Promise<number> {
     const isClosed = error instanceof OutputClosed && error.failure === undefined;

@@ -66,6 +66,8 @@ export interface FollowArrayOptions {
   readonly isSilent?: boolean;
   /** Read only the results that exist now, without waiting. */
   readonly isOnce?: boolean;
+  /** Called if printing fails. Unless it rejects, the remaining files are fetched without any output. */
+  readonly onPrintError?: (error: unknown) => Promise<void>;
   /** Called for each task that has ended. */
   readonly onResult?: (task: TaskView, stdout: JobArrayResultView['stdout']) => void;
 }
@@ -168,9 +170,11 @@ export function continuationOf(
 function resultReceiver(
   cli: Cli,
   client: MusterClient,
-  { isSilent, isOnce, files, skipped, tagOf, onResult }: FollowArrayOptions,
+  options: FollowArrayOptions,
   signal: AbortSignal | undefined,
 ) {
+  const { isOnce, files, tagOf, onResult, onPrintError } = options;
+  let { isSilent, skipped } = options;
   const repeated = new RepeatedErrors();
   let noticesLeft = reportedFailuresMax;
   let batches = new ResultBatches(client, []);
@@ -192,12 +196,20 @@ function resultReceiver(
         tag: tagOf?.(task.index ?? 0) ?? '',
       };
       const isRepeated = repeated.has(result, labels);
-      await skipped?.printBefore(task.index ?? 0);
       const printing = { printsErrors: !isRepeated, waitsForNode: !isOnce, batches };
-      if (!isSilent && (await printResult(cli, client, result, labels, printing)))
-        printed.push(...stdoutReports(task.id, result.stdout.size_bytes));
-      else if (!isSilent)
-        incomplete.push(`${array.id}.${task.index} on ${task.node ?? 'a removed node'}`);
+      try {
+        await skipped?.printBefore(task.index ?? 0);
+        if (!isSilent && (await printResult(cli, client, result, labels, printing)))
+          printed.push(...stdoutReports(task.id, result.stdout.size_bytes));
+        else if (!isSilent)
+          incomplete.push(`${array.id}.${task.index} on ${task.node ?? 'a removed node'}`);
+      } catch (error) {
+        if (!files || !onPrintError) throw error;
+        await onPrintError(error);
+        isSilent = true;
+        skipped = undefined;
+        noticesLeft = 0;
+      }
       await files?.add(result, array, signal);
       onResult?.(task, result.stdout);
       if (namesFailure(task, array, isRepeated) && noticesLeft-- > 0)
@@ -288,7 +300,7 @@ export async function followArray(
   cli: Cli,
   client: MusterClient,
   { id, is_multi_node: isMultiNode }: Pick<JobArrayView, 'id' | 'is_multi_node'>,
-  options: Omit<FollowArrayOptions, 'onResult'>,
+  options: Omit<FollowArrayOptions, 'onResult' | 'onPrintError'>,
 ): Promise<number> {
   const { files } = options;
   const follow = `follow it with: ${commandName()} tasks logs ${id} --follow`;
@@ -325,15 +337,24 @@ export async function followArray(
   };
   try {
     let ranks: readonly TaskView[] = [];
+    const onPrintError = (error: unknown) => departure.cancelIfUnread(error);
     const read = async () => {
-      if (isMultiNode) ranks = await followRanks(cli, client, { id }, signal);
+      if (isMultiNode)
+        ranks = (await followRanks(cli, client, { id }, signal).catch(onPrintError)) ?? [];
       const isSilent = isMultiNode || options.isSilent === true;
-      return await readArray(cli, client, id, { ...options, isSilent, onResult }, signal);
+      return await readArray(
+        cli,
+        client,
+        id,
+        { ...options, isSilent, onResult, onPrintError },
+        signal,
+      );
     };
     const array = await departure.unlessLeft(read());
     if (typeof array === 'number') return array;
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
     await files?.noteEnd(array);
+    if (departure.cancelledBy === 'SIGPIPE') return signalExitCode('SIGPIPE');
     if (undeclared) await cli.note(undeclared);
     if (replaced) await cli.note(replaced);
     const totals = describeNodeTotals(array.nodes);

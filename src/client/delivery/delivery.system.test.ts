@@ -1,11 +1,12 @@
 /** Tests one table of rules against every way in which outputs reach a local directory. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { join, resolve } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { cliEnvironment, runCli } from '../../cli/testing.ts';
+import { cliEnvironment, runCli, startCli } from '../../cli/testing.ts';
 import { writeTree } from '../../core/tasks/testing.ts';
 import { keptIn, readTree, type Tree, withNode } from './testing.ts';
 
@@ -293,6 +294,20 @@ for (const [rule, one] of Object.entries(cases))
       assert.match(stderr, one.notice ?? /^/, name);
     }
   });
+
+test('the files that have been written arrive although the reader closes the pipe', async () => {
+  for (const args of [
+    ['run', 'sh', '-c', 'echo 1 >a; while echo; do sleep 0.1; done'],
+    ['run', '--retries', '1', 'sh', '-c', 'echo 1 >a; echo'],
+    ['map', '-j1', 'echo {}; [ {} = a ] || exec sleep 60; echo 1 >{}', ':::', 'a', 'b'],
+  ]) {
+    const directory = project();
+    const child = startCli(args, optionsIn(directory));
+    child.stdout?.destroy();
+    await once(child, 'exit');
+    assert.deepEqual(readTree(directory), { a: '1\n' }, args.join(' '));
+  }
+});
 
 test('a command without results leaves nothing in the directory', async () => {
   const directory = project({ a: '1', b: '2' });
