@@ -98,7 +98,7 @@ export async function planBatch(cli: Cli, batch: Batch, common: Common, given: R
       given.outputDir === undefined || given.outputDir === '.' ? resultsOf(element) : [];
     return common.filesOf(element, results.length <= earlierResultsMax ? results : []);
   };
-  const snapshot = await common.takeSnapshot(resultsOf, plain);
+  const snapshot = await common.takeSnapshot(resultsOf, plain, earlier);
   const listed = snapshot.listed.map((local) => ({
     local,
     path: local,
@@ -197,6 +197,7 @@ export interface Common {
   takeSnapshot(
     resultsOf: (element: Element) => Words,
     plain: ReadonlySet<Element>,
+    earlier: EarlierResults | undefined,
   ): Promise<Snapshot>;
 }
 
@@ -246,7 +247,7 @@ async function prepareCommon(
     startedAtMs,
     filesOf,
     isPlain: isLocal ? plainItemTest({ templates, scope, isCode }) : () => false,
-    async takeSnapshot(resultsOf, plain) {
+    async takeSnapshot(resultsOf, plain, earlier) {
       const { elements } = call;
       const collection = new Collection({
         elements,
@@ -255,6 +256,7 @@ async function prepareCommon(
             ? element.values.map((local) => ({ local, isDirectory: false }))
             : filesOf(element).sources,
         resultsOf,
+        itemResults: () => earlier?.itemResults(),
         scripts,
         isCode,
         named: scope.named,

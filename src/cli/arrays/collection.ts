@@ -20,6 +20,8 @@ interface Batch {
   readonly named: Named;
   sourcesOf(element: Element): readonly Pick<ItemSource, 'local' | 'isDirectory'>[];
   resultsOf(element: Element): readonly string[];
+  /** See `EarlierResults.itemResults`. */
+  itemResults(): ReadonlySet<string> | undefined;
 }
 
 /** Files are of one kind if they have the same directory and extension. */
@@ -30,6 +32,7 @@ export class Collection {
   readonly #isNamed: (path: string) => boolean;
   readonly #others = new Set<string>();
   #members: Record<'own' | 'results' | 'kinds', Set<string>> | undefined;
+  #itemResults: ReadonlySet<string> | undefined;
 
   constructor(batch: Batch) {
     this.#batch = batch;
@@ -40,7 +43,7 @@ export class Collection {
     const { own, results, kinds } = (this.#members ??= this.#findMembers());
     if (results.has(path)) return true;
     if (this.#isNamed(path)) return false;
-    if (own.has(path)) return true;
+    if (own.has(path) || (this.#itemResults ??= this.#batch.itemResults())?.has(path)) return true;
     const isOther =
       kinds.has(kindOf(path)) &&
       !this.#batch.scripts.some((it) => it.includes(posix.basename(path)));

@@ -115,3 +115,12 @@ test('a removed job array leaves the list', async () => {
     /^id,.*created_at,command\ng1,[^\n]*,\.\/train\.sh --depth \{\}$/,
   );
 });
+
+test('the results of earlier sweeps do not change the version of the code', async () => {
+  await writeFile(join(cwd, 'fit.sh'), '#!/bin/sh\necho $1 | tee metrics >fit-$1\n', {
+    mode: 0o755,
+  });
+  for (const values of ['1 2', '3 4']) await succeed(`map --name fits ./fit.sh {} ::: ${values}`);
+  const codes = (await json('show fits --table')).map(({ code }) => code);
+  assert.deepEqual(codes, Array(4).fill(codes[0]));
+});

@@ -6,6 +6,7 @@ import { FileChecker, type FileState, hasVersion } from '../../../client/deliver
 import type { Element } from '../../../core/tasks/arrays/model/placeholders.ts';
 import { reuseIdentity, reuseObstacle } from '../../../core/tasks/receipts/model/reuse.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { isArrayId } from '../../../lib/ids.ts';
 import { type BatchPlan, keyOf } from './batch-plan.ts';
 
 /**
@@ -58,6 +59,30 @@ export class EarlierResults {
   get edited(): ReadonlySet<string> {
     const entries = this.#entries.values().filter(({ recipe }) => recipe === this.#recipe);
     return new Set(entries.flatMap(({ edited = [] }) => edited));
+  }
+
+  /**
+   * The results that belong to single items, also to those of earlier lists: the directories of job arrays,
+   * and the files that only one of several items has written. Any other result may be common state.
+   */
+  itemResults(): ReadonlySet<string> {
+    const entries = [...this.#entries.values()].filter(
+      ({ recipe, results }) => recipe === this.#recipe && results.length > 0,
+    );
+    const writers = Map.groupBy(
+      entries.flatMap((it) => this.resultsOf(it)),
+      (path) => path,
+    );
+    const tops = entries.flatMap(({ results }) =>
+      results.flatMap(([path]) => path.split('/', 2).slice(0, -1)),
+    );
+    const files = [...writers].flatMap(([path, { length }]) =>
+      length === 1 && entries.length > 1 ? path : [],
+    );
+    return new Set([
+      ...files,
+      ...tops.filter(isArrayId).map((top) => posix.join(this.#directory, top)),
+    ]);
   }
 
   entryOf(
