@@ -1,6 +1,8 @@
 /** Finds the *figures* of a task: the numbers in the last line of its stdout that is a JSON object. */
 
-export type Figures = ReadonlyMap<string, number>;
+/** An integer that a double would round, such as a seed, keeps its digits, also in `JSON.stringify`. */
+type Figure = number | RawJSON;
+export type Figures = ReadonlyMap<string, Figure>;
 
 export const figureLimits = {
   countMax: 64,
@@ -18,6 +20,12 @@ export const figureLimits = {
 /** Python's `json.dumps` writes these words for a run that has diverged. */
 const stringOrNonNumber = /("(?:[^"\\]|\\.)*"?)|-?Infinity|NaN/g;
 
+/** 80 digits hold 256 bits, and still fit in `jsonLengthMax`. */
+const longInteger = /^-?\d{16,80}$/;
+
+const exactly = (_: string, value: unknown, { source = '' }: { source?: string }): unknown =>
+  longInteger.test(source) && !Number.isSafeInteger(value) ? JSON.rawJSON(source) : value;
+
 const isObject = (value: unknown): value is object =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
@@ -25,6 +33,7 @@ function parseObject(line: string): object | undefined {
   try {
     const value: unknown = JSON.parse(
       line.replace(stringOrNonNumber, (_, text?: string) => text ?? 'null'),
+      exactly,
     );
     return isObject(value) ? value : undefined;
   } catch {
@@ -32,11 +41,11 @@ function parseObject(line: string): object | undefined {
   }
 }
 
-function* numbersIn(object: object, prefix: string, depth: number): Generator<[string, number]> {
+function* numbersIn(object: object, prefix: string, depth: number): Generator<[string, Figure]> {
   for (const [key, value] of Object.entries(object)) {
     const name = prefix + key;
     if (key === '' || name.length > figureLimits.nameLengthMax) continue;
-    if (Number.isFinite(value)) yield [name, value];
+    if (Number.isFinite(value) || JSON.isRawJSON(value)) yield [name, value];
     else if (isObject(value) && depth > 1) yield* numbersIn(value, `${name}.`, depth - 1);
   }
 }

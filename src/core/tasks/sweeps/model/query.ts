@@ -26,6 +26,9 @@ function keyOf(cell: Key): Key {
   return Number.isFinite(number) ? number : cell;
 }
 
+const isLongInteger = (cell: Key): boolean =>
+  typeof cell === 'string' && /^-?[1-9]\d{15,}$/.test(cell);
+
 /** Puts `g9.2` before `g9.10`. */
 const collator = new Intl.Collator('en', { numeric: true });
 
@@ -64,8 +67,9 @@ function testOf(column: Column, operator: string, text: string): (cell: Cell) =>
   const operand = operandOf(column, text);
   if (column.kind === 'figure' && typeof operand !== 'number')
     throw new MusterError('INVALID_ARGUMENT', `${column.name} has numbers, but '${text}' is none`);
+  // Several long integers round to the same number.
   const isEqual = (cell: Cell): boolean =>
-    cell === text || (cell !== null && keyOf(cell) === operand);
+    cell === text || (cell !== null && keyOf(cell) === operand && !isLongInteger(cell));
   if (operator === '!=') return (cell) => !isEqual(cell);
   if (operator.startsWith('=')) return isEqual;
   const sign = operator.startsWith('>') ? 1 : -1;

@@ -1,6 +1,7 @@
 /** Tests the columns, filters and order of a sweep's table. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { figuresIn } from '../../../../domain/tasks/figures.ts';
 import { parametersFor } from './parameters.ts';
 import { filtered, sorted } from './query.ts';
 import { columnsOf, type Run, totalsOf } from './table.ts';
@@ -51,6 +52,25 @@ test('a value becomes a number only if that loses nothing', () => {
     assert.equal(cellOf(text), Number(text));
   for (const text of ['007', '3.10', '', '-', '0x10', '12345678901234567890'])
     assert.equal(cellOf(text), text);
+});
+
+test('an integer figure stays exact, also in the report of a node', () => {
+  const seeds = ['12345678901234567890', '12345678901234567891', '9007199254740991'];
+  const seeded = seeds.map((seed) => {
+    const printed = figuresIn(`{"seed": ${seed}, "x": ${seed}}`, true) ?? [];
+    const figures = figuresIn(JSON.stringify(Object.fromEntries(printed)), true);
+    return run(1, { x: seed }, {}, { figures });
+  });
+  const all = columnsOf(seeded);
+  assert.deepEqual(
+    all.slice(1, 4).map(({ name }) => name),
+    ['x', 'seed', 'state'],
+  );
+  assert.deepEqual(
+    seeded.map((it) => all[2]?.cellOf(it)),
+    [seeds[0], seeds[1], Number(seeds[2])],
+  );
+  assert.deepEqual(filtered(seeded, all, `seed=${seeds[1]}`), [seeded[1]]);
 });
 
 test('no name hides another column, and a figure that repeats a parameter has none', () => {

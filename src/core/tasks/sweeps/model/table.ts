@@ -65,6 +65,11 @@ const plainNumber = /^-?(0|[1-9]\d{0,14})?(\.(0|\d{0,14}[1-9]))?(?<=\d)(e[+-]?\d
 const parameterOf = ({ parameters }: Run, name: string): string | undefined =>
   parameters.find(([it]) => it === name)?.[1];
 
+function figureOf({ figures }: Run, name: string): Cell {
+  const value = figures?.get(name) ?? null;
+  return JSON.isRawJSON(value) ? value.rawJSON : value;
+}
+
 /** The runs' parameters and figures get columns, in the order in which they first occur. */
 export function columnsOf(runs: readonly Run[]): readonly Column[] {
   /** By name: whether all values are numbers. */
@@ -77,7 +82,12 @@ export function columnsOf(runs: readonly Run[]): readonly Column[] {
       if (parameters.get(name) ?? hasRoom()) parameters.set(name, plainNumber.test(value));
     for (const [name, value] of run.figures ?? [])
       if (figures.get(name) ?? hasRoom())
-        figures.set(name, Number(parameterOf(run, name)) === value);
+        figures.set(
+          name,
+          typeof value === 'number'
+            ? Number(parameterOf(run, name)) === value
+            : parameterOf(run, name) === value.rawJSON,
+        );
   }
   const taken = new Set([idColumn, ...runColumns].map(({ name }) => name));
   const column = (kind: Column['kind'], wanted: string, cellOf: Column['cellOf']): Column => {
@@ -95,7 +105,7 @@ export function columnsOf(runs: readonly Run[]): readonly Column[] {
       }),
     ),
     ...[...figures].flatMap(([name, isRepeated]) =>
-      isRepeated ? [] : column('figure', name, (run) => run.figures?.get(name) ?? null),
+      isRepeated ? [] : column('figure', name, (run) => figureOf(run, name)),
     ),
     ...runColumns,
   ];
