@@ -48,12 +48,11 @@ class Frames(unittest.TestCase):
         self.addCleanup(server.close)
         access = {"host": "127.0.0.1", "port": server.port, "ca_pem": "", "ticket": "mk1_a_b_c"}
         api = SimpleNamespace(json=lambda *_: access, close=lambda: None)
-        plain = SimpleNamespace(wrap_socket=lambda connection: connection)
         region = Region(_HANDLE, 1024, "time", 3600, 7, "weights", False)
         degraded = Region(_HANDLE, 1024, "time", 3600, 7, "weights", False, 2, 1)
         persistent = Region(_HANDLE, 1024, "time", 3600, 7, "weights", True)
         empty_ok = "OK 7 to ALLOC"
-        with mock.patch.object(_memory, "tls_context_for", lambda _: plain):
+        with mock.patch.object(_memory, "_dial_tls", lambda address, *_: socket.create_connection(address)):
             client = Client(api, 60.0)  # type: ignore[arg-type]
             self.addCleanup(client.close)
             server.response = _FRAMES[empty_ok]
