@@ -689,7 +689,7 @@ function noSuchTask(id: string): MusterError {
 }
 
 /** The store writes for a batch, which belong in one commit. */
-export function writesOf(batch: Batch): Write[] {
+function writesOf(batch: Batch): Write[] {
   const writes: Write[] = [];
   for (const task of batch.inserts) writes.push({ kind: 'task.insert', task });
   for (const task of batch.updates) writes.push({ kind: 'task.update', task });
