@@ -26,7 +26,7 @@ import { tooManyFiles } from '../../lib/system/descriptor-passing.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
 import { explainStartFailure, isStartFailure, notFound } from './failed-start.ts';
 import { type FileProcess, FileProcesses } from './file-processes.ts';
-import { lookalikeInputs } from './model/lookalike-inputs.ts';
+import { lookalikeInputs } from './lookalike-inputs.ts';
 import type { EvictionPressure, TreeKind } from './model/trees.ts';
 import { startsWithFiles } from './model/work-use.ts';
 import type { AttemptDirectories, SnapshotQuery } from './ports/attempt-directories.ts';

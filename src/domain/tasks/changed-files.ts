@@ -42,7 +42,7 @@ export const isByProduct = (path: string): boolean => path.startsWith('.') || is
 const homeName =
   /^\.(muster-.*|config|local|.*(history|hsts|hst)|viminfo|rnd|pki|gnupg|dbus|fontconfig|nv|npm|yarn|bun|deno|cargo|rustup|java|gradle|m2|conda|keras|triton|cupy|ipython|jupyter|matplotlib|parallel|texlive.*)$/;
 
-/** Whether the user is told that this by-product at the top of a task's directory was omitted. */
+/** Whether a task reports that it has omitted this by-product at the top of its directory. */
 export const isNamedByProduct = (name: string): boolean =>
   isByProduct(name) && !name.includes('/') && !isMachineLocal(name) && !homeName.test(name);
 

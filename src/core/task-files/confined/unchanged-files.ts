@@ -1,5 +1,5 @@
 /**
- * Decides whether a file that a task has received is still as the node has placed it, inside the file process.
+ * Decides whether an input is still as the node has placed it, inside the file process.
  *
  * An equal size and modification time prove nothing, because `mv`, `cp -p` and `exiftool -P` can leave both
  * as they were. They cannot keep the change time. Where that is recent, the content decides.
@@ -9,7 +9,7 @@ import { wholeMs } from '../../../domain/tasks/file-tree.ts';
 import { localPath } from '../../../lib/byte-names.ts';
 import { descriptor } from '../../../lib/linux/mount-api.ts';
 import { fileTimeLagMs } from '../../../lib/system/file-times.ts';
-import type { ListedInput } from '../model/lookalike-inputs.ts';
+import type { ListedInput } from '../lookalike-inputs.ts';
 import { hasSyncTime } from '../model/trees.ts';
 import { chunksOf, openOwnFile, sha256Of } from './file-content.ts';
 import { isAsInTree, isSameInode, statIn } from './trees.ts';

@@ -40,7 +40,6 @@ export function rejectionReason(
   const busyVolume = demand.volumes.find((name) => volumeUsers(attempts, name, demand).length > 0);
   if (busyVolume !== undefined) return `volume ${busyVolume} is still in use on the node`;
   if (!drivers.has(driver)) return `driver ${driver} is not available`;
-  if (isolationLevels.size === 0) return 'the node cannot run commands at the moment';
   if (needed?.length === 0) return engineRule;
   if (needed && !needed.some((level) => isolationLevels.has(level))) {
     return `isolation level ${formatLevels(needed, ' or ')} is not available`;

@@ -34,7 +34,7 @@ export interface ReuseDeps {
   receivedSha256(spec: TaskRecord['spec']): Promise<string>;
   /** When the node's programs last changed, on its own clock. 0 if it is offline or does not report that. */
   softwareChangedAt(nodeId: string): Promise<number>;
-  /** Receives the result of a lookup; see `Queue.reuse`. */
+  /** Receives the result of a lookup; see `Queue.finishLookup`. */
   onLookup(taskId: string, earlier: TaskRecord | null): void;
 }
 

@@ -1,8 +1,8 @@
 /** Selects the listed inputs that a task may have changed without a sign in their metadata. */
-import { isRegularFile } from '../../../domain/tasks/file-tree.ts';
-import type { TaskSpec, TreeEntry } from '../../../domain/tasks/spec.ts';
-import { keepsState } from '../../../domain/tasks/storage-spec.ts';
-import type { ProducedFile } from '../ports/work-files.ts';
+import { isRegularFile } from '../../domain/tasks/file-tree.ts';
+import type { TaskSpec, TreeEntry } from '../../domain/tasks/spec.ts';
+import { keepsState } from '../../domain/tasks/storage-spec.ts';
+import type { ProducedFile } from './ports/work-files.ts';
 
 export interface ListedInput {
   readonly path: string;
