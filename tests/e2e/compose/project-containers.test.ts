@@ -99,7 +99,7 @@ describe('project networks with images', () => {
       assert.equal(await get(9002), 'db\n');
 
       for (const name of ['sidecar', 'web', 'db'])
-        await node.expect('services', 'remove', name, '--yes');
+        await node.expect('services', 'remove', name, '--accept-loss');
       await until('no namespace is left', () =>
         node.machine
           .processes()
