@@ -65,6 +65,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/executables/linux-x64/file', 'authenticated'],
   ['POST', '/api/v1/tasks', 'submitter', spec],
   ['POST', '/api/v1/tasks/plan', 'submitter', spec],
+  ['GET', '/api/v1/lent-nodes', 'submitter'],
   ['POST', '/api/v1/tasks/batch', 'submitter', { tasks: [spec] }],
   ['GET', '/api/v1/tasks', 'viewer'],
   ['GET', `/api/v1/tasks/${missing}`, 'viewer'],

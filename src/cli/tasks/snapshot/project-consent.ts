@@ -50,18 +50,8 @@ export function sizeProblemOf(largest: NonNullable<ScannedProject['largest']>): 
   return `the command may read any file of this directory, which has more than ${budget}, including at least ${parts.join(', ')}`;
 }
 
-/** Resolves with the lent machines that the work may run on. Only names in `--on` narrow them. */
+/** Resolves with the lent machines that the work may run on. */
 export async function lentMachinesFor(cli: Cli, options: RunOptions): Promise<readonly string[]> {
-  const terms = options.node?.split(/\s+/) ?? [];
-  const lists = terms.filter((it) => /^\w[\w.,-]*$/.test(it)).map((it) => it.split(','));
-  const excluded = terms.flatMap((it) => (it.startsWith('-') ? it.slice(1).split(',') : []));
-  const nodes = await (await cli.client()).all('GET /nodes');
-  return nodes
-    .filter(({ name, mode }) => mode === 'lent' && !excluded.includes(name))
-    .filter(({ name, id }) =>
-      lists.every((names) => names.some((it) => it === name || id.startsWith(it))),
-    )
-    .filter(({ trusted }) => trusted || options.allowUntrusted || lists.length > 0)
-    .map(({ name }) => name)
-    .sort();
+  const query = { where: options.node, allow_untrusted: options.allowUntrusted };
+  return (await cli.request('GET /lent-nodes', query)).names;
 }

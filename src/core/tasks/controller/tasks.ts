@@ -11,6 +11,8 @@ import { displayName } from '../../../lib/principals.ts';
 import type { Call } from '../../../platform/controller.ts';
 import { type Operations, sliceOf } from '../../../platform/http/api/endpoint.ts';
 import { PageTotals } from '../../../platform/store/controller/page-totals.ts';
+import { parseNodeSelector } from '../../scheduler/placement/selector.ts';
+import { isTrustedFor } from '../../scheduler/placement/trust.ts';
 import { type Admission, placementStages } from '../admission/admission.ts';
 import { checkFields } from '../admission/steps.ts';
 import { type tasks as endpoints, waitMsMax } from '../api/tasks.ts';
@@ -70,6 +72,16 @@ export function taskOperations(deps: TaskOperationsDeps): Operations<typeof endp
         plan.node && tasks.nodeId(plan.node),
       );
       return { ...plan, ...(estimate && { estimate: estimateView(estimate, null) }) };
+    },
+    lentNodes: ({ where = '', ...trust }, { caller }) => {
+      const requested = { command: [], ...trust, ...(where && { requirements: { node: where } }) };
+      const spec = admission.withDefaults(requested, { caller });
+      const selector = parseNodeSelector(where);
+      const names = [...queue.dispatcher.nodes()]
+        .filter((node) => node.isLent && !node.removed && isTrustedFor(node, spec))
+        .filter((node) => selector.missing(node, node.hasRegistered) === undefined)
+        .map(({ name }) => name);
+      return { names: names.sort() };
     },
     explain: async ({ id, limit }, { caller }) => {
       const task = await tasks.findReadable(caller, id);
