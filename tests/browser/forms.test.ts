@@ -165,7 +165,12 @@ const forms: readonly FormCase[] = [
   { path: '/secrets', button: 'Set secret…' },
   { path: '/secrets', button: 'Grants…' },
   { path: '/memory', button: 'Allocate…', values: { Size: '1m' } },
-  { path: '/shares', button: 'Share directory…', values: { Directory: directory } },
+  {
+    path: '/shares',
+    button: 'Share directory…',
+    values: { Directory: directory },
+    valuesWith: { 'Let tasks write': { Directory: await mkdtemp(join(directory, 'writable-')) } },
+  },
   { path: '/shares', button: 'Grants…' },
   { path: '/tasks/new', valuesWith: { 'Launch with MPI': { 'Number of nodes': '2' } } },
   {

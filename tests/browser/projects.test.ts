@@ -197,7 +197,7 @@ test('a viewer sees why the log is missing, and gets neither actions nor an edit
   await viewer.getByRole('row', { name: 'shop_data' }).waitFor();
   assert.deepEqual(await viewer.locator('main').getByRole('button').allTextContents(), []);
   await viewer.goto(`${muster.origin}/projects/shop?tab=edit`);
-  await viewer.getByText('Permission denied').waitFor();
+  await viewer.getByText('The log cannot be read').waitFor();
   assert.equal(await viewer.locator('main form').count(), 0);
   await viewer.context().close();
 });

@@ -141,7 +141,7 @@ test('downloads retained files from the task panel', async () => {
   const run = muster.muster('run', '--output', 'result', '--', 'sh', '-c', make);
   const [, id = ''] = /muster fetch (\w+)/.exec(await run.catch(String)) ?? [];
   await page.goto(`${muster.origin}/tasks/${id}?tab=files`);
-  await page.getByText('retains 2 files from this task for up to one day').waitFor();
+  await page.getByText('retains 2 files from this task that could not be stored').waitFor();
   const download = async (name: string) => {
     const [file] = await Promise.all([
       page.waitForEvent('download'),
