@@ -60,12 +60,13 @@ describe('alerts and daemon logs', () => {
       .filter((it) => !it.is_test)
       .flatMap(({ alerts }) => alerts.map(({ rule, node, state }) => `${rule} ${node} ${state}`));
   };
-  /** Waits until an alert is firing and its delivery on every channel has been stored. */
+  /** Waits until an alert is firing and every channel has delivered it. */
   const untilNotified = () =>
     until('both channels have delivered the alert', async () => {
       const client = await controller.client();
-      const channels = await client.request('GET /alerts/channels');
+      // Before the alert fires, no channel has anything to deliver either.
       const { firing } = (await client.request('GET /status')).alerts;
+      const channels = await client.request('GET /alerts/channels');
       return firing > 0 && channels.every(({ state, waiting }) => state === 'ok' && waiting === 0);
     });
   const fired = 'node_offline worker firing';
@@ -76,6 +77,8 @@ describe('alerts and daemon logs', () => {
     await worker.kill();
     await untilNotified();
     assert.deepEqual([notifications(posted), notifications(piped)], [[fired], [fired]]);
+    // Commits are ordered, so the deliveries are stored once a later write is.
+    await controller.expect('keys', 'create', '--name', 'later', '--role', 'viewer');
     await controller.kill();
     await controller.up();
     assert.match(await controller.expect('alerts'), /firing +node_offline +worker/);
