@@ -398,7 +398,9 @@ test('fetch delivers or reports every undeclared entry, and none of the provided
   const into = node.project({});
   const { code, stderr } = await node.muster(into, 'fetch', '--follow', stdout.trim());
   assert.deepEqual(
-    readdirSync(into, { recursive: true, encoding: 'utf8' }).toSorted(),
+    readdirSync(into, { recursive: true, encoding: 'utf8' })
+      .filter((it) => !it.startsWith('.muster'))
+      .toSorted(),
     ['copy', 'empty', 'latest', 'locked', 'out', 'out/old'],
     stderr,
   );
