@@ -3,6 +3,7 @@
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
+import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import {
   appendFile,
@@ -494,7 +495,11 @@ test('retained files can be listed until they are deleted, and globs skip inputs
   const directories = await started();
   const workFiles = filesOf(directories);
   const key = { taskId: 'a', attempt: 1 };
-  const inputs = ['in/data', '[x]*'].map((path) => ({ path, sha256: '', size_bytes: path.length }));
+  const inputs = ['in/data', '[x]*'].map((path) => ({
+    path,
+    sha256: hash('sha256', path),
+    size_bytes: path.length,
+  }));
   const directory = await directories.create({
     ...assignment('a'),
     spec: { command: ['x'], inputs },

@@ -63,8 +63,8 @@ async function muster(line: string, status = 0): Promise<string> {
   return stdout + stderr;
 }
 
-async function deploy(name: string): Promise<void> {
-  await muster(`deploy ${name} --detach --cpus 0.1 --memory 16m --volume ${name}-data:/data -- db`);
+async function deploy(name: string, flags = '--cpus 0.1 --memory 16m'): Promise<void> {
+  await muster(`deploy ${name} --detach ${flags} --volume ${name}-data:/data -- db`);
   await until('the volume exists', () => cluster.modules.volumes.volumes.findUsed(`${name}-data`));
 }
 
@@ -1304,7 +1304,7 @@ test('a deployment that its data cannot follow is refused, and the advice moves 
 });
 
 test('an export takes the name of a service that has one volume', async () => {
-  await deploy('single');
+  await deploy('single', '--on nas --cpus 0.1 --memory 16m');
   await muster(`volumes export single ${cluster.home}/single.tar`);
   assert.ok(node.jobs.some((it) => it.action === 'export' && it.name === 'single-data'));
 });
