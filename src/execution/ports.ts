@@ -19,7 +19,7 @@ import type { ExecSettings } from '../domain/tasks/exec-settings.ts';
 import type { Peers } from '../domain/tasks/multi-node.ts';
 import type { Usage } from '../domain/tasks/outcome.ts';
 import type { OutputLoss } from '../domain/tasks/output-loss.ts';
-import type { KnownService, ReplicaVolume } from '../domain/tasks/replica-files.ts';
+import type { InputVersion, KnownService, ReplicaVolume } from '../domain/tasks/replica-files.ts';
 import type { SeedAttributes } from '../domain/tasks/spec.ts';
 import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { GpuBind } from './gpu/model.ts';
@@ -437,6 +437,7 @@ export interface Launch {
     readonly service: string;
     readonly version: string;
     readonly ignored: readonly string[];
+    readonly inputs: readonly InputVersion[];
     readonly volume?: string;
   };
   /**

@@ -143,6 +143,7 @@ const launch = fields({
       service: Name,
       version: Name,
       ignored: Texts,
+      inputs: Type.Array(fields({ path: Text, version: Name })),
       ...optional({ volume: Name }),
     }),
     hasRelativeCheckpoint: Flag,

@@ -13,6 +13,7 @@ const entriesPerTick = 500;
 export type Selector = (path: string, stats: Stats) => boolean;
 
 export const bytesOf = (path: string): Buffer => Buffer.from(path, 'latin1');
+export const latin1Of = (path: string): string => Buffer.from(path).toString('latin1');
 const namesIn = (directory: Directory) => directory.listBytes().map((it) => it.toString('latin1'));
 
 /** Yields the selected entries, each directory before its content. Skips unreadable directories. */

@@ -3,7 +3,8 @@
  * replica-volumes.ts. This code is privileged.
  *
  * A replica starts with new copies of its inputs. The files of its data volume are linked over them, or else
- * those of the newest set of its version. When it ends, the files that it has written are linked back.
+ * those of the newest set of its version. When it ends, the files that it has written are linked back. A data
+ * volume also lists the inputs that it has removed; see replica-removals.ts.
  *
  * Invariant: while an attempt's directory has a manifest, the places that it lists have the current files,
  * and the volume has at most a mirror of them. Otherwise the volume has them. A mirror exists only
@@ -13,6 +14,7 @@
 import { basename, join, relative } from 'node:path/posix';
 import type { KnownService, ReplicaVolume } from '../../domain/tasks/replica-files.ts';
 import type { LaunchStep } from '../../execution/launch-steps.ts';
+import { accountPathOf } from '../../execution/mounts/work-overlay.ts';
 import type { AttemptKey, ImageWorkdir, Launch } from '../../execution/ports.ts';
 import type { VolumeDirectories } from '../../execution/volumes/volumes.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
@@ -24,21 +26,32 @@ import { pause } from '../../lib/system/clock.ts';
 import { bytesOf, directoryLike, entriesIn, type LinkOptions, linkTree } from './linked-trees.ts';
 import {
   contentOf,
+  imagePart,
+  imageVersionOf,
   type Manifest,
   manifestName,
   openPlace,
   type Place,
+  placeInVolume,
   placesOf,
   readManifest,
   stampsIn,
   writeManifest,
   writtenIn,
 } from './replica-places.ts';
+import {
+  hasRemovedData,
+  hideInTrees,
+  readRemovals,
+  removalsName,
+  removeCopies,
+  saveRemovals,
+} from './replica-removals.ts';
 import { ReplicaVolumes } from './replica-volumes.ts';
 import { ReplicaWatch, type WatchDirectory } from './replica-watch.ts';
 
-/** The directory of a data volume that has the files from the working directory of an image. */
-const imagePart = '.muster-workdir';
+/** Whether an entry of a data volume belongs in the top directory of a place. */
+const isOfPlace = (path: string) => path !== imagePart && path !== removalsName;
 /** How long a launch waits for the previous replica to release the data volume. */
 const handoverMsMax = 30_000;
 const handoverCheckMs = 100;
@@ -52,6 +65,8 @@ interface Replica {
   volume?: string;
   watch?: ReplicaWatch | undefined;
   isRunning: boolean;
+  /** Whether this process has seen it run. Otherwise a power cut may be the cause of a missing input. */
+  hasRun?: boolean;
 }
 
 /** The working directory of a container that Docker or Podman runs, which is not a place while it runs. */
@@ -143,6 +158,7 @@ export class ReplicaFiles {
     for (const replica of this.#replicas.values()) this.#updateWatch(replica);
     for (const service of services) {
       using _ = await this.#locks.take(service.id);
+      await this.#own.adoptSets(service);
       await this.#own.publishSets(service);
     }
   }
@@ -179,6 +195,7 @@ export class ReplicaFiles {
     const replica = this.#replicas.get(directory);
     if (replica === undefined) return;
     replica.isRunning = isRunning && !this.#unkept.has(directory);
+    replica.hasRun ||= isRunning;
     this.#updateWatch(replica);
   }
 
@@ -208,23 +225,30 @@ export class ReplicaFiles {
     });
     this.#borrow(replica, volume.name);
     this.#updateWatch(replica);
+    // From now on, an input that is missing after a power cut counts as removed.
+    using attempt = Directory.open(replica.directory);
+    await attempt.syncFileSystem();
   }
 
-  async #hasData({ directory, manifest }: Replica, watch?: WatchDirectory): Promise<boolean> {
+  async #hasData(
+    { directory, manifest, hasRun }: Replica,
+    watch?: WatchDirectory,
+  ): Promise<boolean> {
     for (const place of placesOf(manifest)) {
       using top = openPlace(directory, place);
       if (top === undefined) continue;
       watch?.(top, '');
       if ((await contentOf(top, writtenIn(top, place), (path) => watch?.(top, path))) === 'data')
         return true;
+      if (hasRun && place !== manifest.image && (await hasRemovedData(top, manifest))) return true;
     }
     return watch !== undefined && (await this.#deps.engine?.hasUnsavedData(directory)) === true;
   }
 
   /** Records the placed files of a launch, and gives it the files of its predecessor. */
   async restore(launch: Launch & Required<Pick<Launch, 'replica'>>): Promise<void> {
-    const { directory, image } = launch;
-    const { service, version, volume: assigned } = launch.replica;
+    const { directory, image, account, trees = [] } = launch;
+    const { service, version, inputs, volume: assigned } = launch.replica;
     await this.load();
     const volume = assigned ?? (await this.#volumeOf(directory));
     await this.#untilReleased(service, volume);
@@ -236,7 +260,9 @@ export class ReplicaFiles {
     const manifest: Manifest = {
       service,
       version,
-      ignored: [...launch.replica.ignored, imagePart, ...mountPointsInWork(launch)],
+      ignored: [...launch.replica.ignored, imagePart, removalsName, ...mountPointsInWork(launch)],
+      inputs,
+      trees: trees.map((name) => join(this.#deps.root, accountPathOf(account), 'trees', name)),
       placed: await stampsIn(work),
       hasOneOwner: image === undefined,
       ...(volume !== undefined && { volume }),
@@ -245,9 +271,15 @@ export class ReplicaFiles {
     // The driver gives the attempt only the entries that belong to the owner of `work/`.
     const ownerOf = (top: number | undefined) => (stats: { uid: number; gid: number }) =>
       image === undefined || stats.uid === top ? { uid, gid } : stats;
+    using files = volume === undefined ? undefined : await this.#deps.volumes.openFiles(volume);
+    const removed = files ? await readRemovals(files, manifest) : new Set<string>();
+    await removeCopies(work, removed);
     const release = await this.#fill(work, { service, version, volume, part: '' }, (top) =>
       process.getuid?.() === 0 ? ownerOf(top) : undefined,
     );
+    await hideInTrees(work, manifest, removed);
+    // The manifest must not reach the disk before the files that it declares current.
+    if (files) await work.syncFileSystem();
     await writeManifest(directory, manifest);
     const replica = this.#track(directory, manifest, volume);
     await release?.();
@@ -288,10 +320,11 @@ export class ReplicaFiles {
     using _ = await this.#locks.take(service);
     using target = openPlace(directory, workdir);
     if (target === undefined) return false;
-    const version = `${manifest.version}-image`;
+    const version = imageVersionOf(manifest.version);
     const image = { ...(base && { base }), path, version, ignored, placed: await stampsIn(target) };
     const source = { service, version, volume, part: imagePart };
     const release = await this.#fill(target, source, () => ownerOf);
+    if (release && volume !== undefined) await target.syncFileSystem();
     await writeManifest(directory, { ...manifest, image });
     replica.manifest = { ...manifest, image };
     await release?.();
@@ -319,25 +352,18 @@ export class ReplicaFiles {
     if (!parent?.stat(name)?.isDirectory()) return undefined;
     using source = parent.openDirectory(name);
     const ownerOf = ownersFor(source.stat()?.uid);
-    await linkTree(source, place, { selects: (it) => it !== imagePart, ownerOf, isFinal: true });
-    if (set) return () => this.#own.removeSet(service, set);
-    // The manifest must not reach the disk before the files that it declares current.
-    await place.syncFileSystem();
-    return async () => {};
+    await linkTree(source, place, { selects: isOfPlace, ownerOf, isFinal: true });
+    return async () => set && (await this.#own.removeSet(service, set));
   }
 
   async #mirror({ directory, manifest }: Replica, volume: string, isFinal: boolean): Promise<void> {
     using files = await this.#deps.volumes.openFiles(volume, 'for writing');
     for (const place of placesOf(manifest)) {
       using top = openPlace(directory, place);
-      const stats = top?.stat();
-      if (!top || !stats) continue;
-      const part = place === manifest.image ? imagePart : '';
-      // The mode of a place is that of the attempt, and says nothing about the data.
-      const like = Object.assign(stats, { mode: 0o755 });
-      using target = await directoryLike(like, files, part, undefined, true);
-      const deletes = (path: string) => path !== imagePart;
-      await linkTree(top, target, { selects: writtenIn(top, place), deletes, isFinal });
+      if (top === undefined) continue;
+      using target = await placeInVolume(top, files, place === manifest.image ? imagePart : '');
+      await linkTree(top, target, { selects: writtenIn(top, place), deletes: isOfPlace, isFinal });
+      if (place !== manifest.image) await saveRemovals(top, manifest, target);
     }
   }
 

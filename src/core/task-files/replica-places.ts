@@ -4,13 +4,17 @@
  * privileged, and reads only the metadata of those files.
  */
 
-import type { Stats } from 'node:fs';
+import { fstatSync, type Stats } from 'node:fs';
 import { join } from 'node:path/posix';
-import { incidentalPath, isDataPath } from '../../domain/tasks/replica-files.ts';
+import { type InputVersion, incidentalPath, isDataPath } from '../../domain/tasks/replica-files.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { entriesIn, type Selector } from './linked-trees.ts';
+import { directoryLike, entriesIn, latin1Of, type Selector } from './linked-trees.ts';
 
 export const manifestName = 'placed-files.json';
+/** The directory of a data volume that has the files from the working directory of an image. */
+export const imagePart = '.muster-workdir';
+/** The version of the place in an image. */
+export const imageVersionOf = (version: string): string => `${version}-image`;
 const manifestBytesMax = 256 << 20;
 
 export interface Place {
@@ -20,7 +24,7 @@ export interface Place {
   readonly path: string;
   readonly version: string;
   readonly ignored: readonly string[];
-  /** The `stampOf` each placed file, by path. Paths are bytes, written as Latin-1. */
+  /** The `stampOf` each placed entry, by path. Paths are bytes, written as Latin-1. */
   readonly placed: readonly (readonly [path: string, stamp: string])[];
   /** Whether all files of the replica have the owner of the place, as they do without an image. */
   readonly hasOneOwner?: boolean;
@@ -32,6 +36,9 @@ export interface Manifest extends Omit<Place, 'path'> {
   /** The volume with which the replica was launched. */
   readonly volume?: string;
   readonly image?: Place;
+  readonly inputs?: readonly InputVersion[];
+  /** The directories of the cached trees that are mounted below `work/`. */
+  readonly trees?: readonly string[];
 }
 
 export function placesOf(manifest: Manifest): readonly Place[] {
@@ -48,18 +55,25 @@ export function openPlace(
   return parent?.stat(found)?.isDirectory() ? parent.openDirectory(found) : undefined;
 }
 
+/** Opens the directory for a place in the files of a data volume, and gives it the owner of the place. */
+export function placeInVolume(top: Directory, files: Directory, part: string): Promise<Directory> {
+  // The mode of a place is that of the attempt, and says nothing about the data.
+  const like = Object.assign(fstatSync(top.fd), { mode: 0o755 });
+  return directoryLike(like, files, part, undefined, true);
+}
+
 /** The size is omitted, because a power cut can truncate a file that nothing has changed. */
 const stampOf = ({ ino, mtimeMs }: Stats) => `${ino} ${mtimeMs}`;
 
 export async function stampsIn(top: Directory): Promise<Place['placed']> {
   const entries = await Array.fromAsync(entriesIn(top));
-  return entries.flatMap(([path, stats]) => (stats.isDirectory() ? [] : [[path, stampOf(stats)]]));
+  return entries.map(([path, stats]) => [path, stampOf(stats)]);
 }
 
 /** Selects the directories of a place, and the files that the replica has written there. */
 export function writtenIn(top: Directory, { placed, ignored, hasOneOwner }: Place): Selector {
   const stamps = new Map(placed);
-  const omitted = new Set(ignored.map((path) => Buffer.from(join(path)).toString('latin1')));
+  const omitted = new Set(ignored.map((path) => latin1Of(join(path))));
   const owner = top.stat()?.uid;
   return (path, stats) => {
     if (omitted.has(path)) return false;

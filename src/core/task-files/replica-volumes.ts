@@ -24,11 +24,16 @@ import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { matches } from '../../lib/validate.ts';
 import { directoryLike, linkTree } from './linked-trees.ts';
-import { contentOf } from './replica-places.ts';
+import { contentOf, imagePart, imageVersionOf, placeInVolume } from './replica-places.ts';
 
 const waitingDirectory = 'services';
 const recordName = 'replica.json';
 const recordBytesMax = 4096;
+
+function newestSetIn(parent: Directory, version: string): string | undefined {
+  const sets = parent.listDirectories().filter((it) => it.startsWith(`${version}.`));
+  return sets.toSorted().at(-1);
+}
 
 export class ReplicaVolumes {
   /** Notified when a volume is created, or its `has_data` changes. */
@@ -86,8 +91,7 @@ export class ReplicaVolumes {
     ];
     for (const path of parents) {
       using parent = Directory.find(path);
-      const sets = parent?.listDirectories().filter((it) => it.startsWith(`${version}.`));
-      const name = sets?.toSorted().at(-1);
+      const name = parent && newestSetIn(parent, version);
       if (name !== undefined) return { parent: path, name };
     }
     return undefined;
@@ -122,6 +126,33 @@ export class ReplicaVolumes {
     using root = Directory.open(this.#root);
     await root.makeDirectory(join(waitingDirectory, service), 0o700);
     return root.openDirectory(join(waitingDirectory, service));
+  }
+
+  /**
+   * Makes a data volume of the waiting sets with which a stopped service would resume, if they have data. The
+   * service could otherwise start without them on another node.
+   */
+  async adoptSets(service: KnownService): Promise<void> {
+    const { stopped_version: version } = service;
+    using waiting = Directory.find(join(this.#root, waitingDirectory, service.id));
+    if (version === undefined || waiting === undefined) return;
+    using opened = new DisposableStack();
+    const parts = Object.entries({ '': version, [imagePart]: imageVersionOf(version) });
+    const sets = parts.flatMap(([part, prefix]) => {
+      const name = newestSetIn(waiting, prefix);
+      return name ? { part, name, top: opened.use(waiting.openDirectory(name)) } : [];
+    });
+    if (!(await Array.fromAsync(sets, ({ top }) => contentOf(top))).includes('data')) return;
+    // The id of the replica is no longer known.
+    const volume = await this.create(service, `stopped-${version}`);
+    using files = await this.#volumes.openFiles(volume.name, 'for writing');
+    for (const { part, top } of sets) {
+      using target = await placeInVolume(top, files, part);
+      await linkTree(top, target, { isFinal: true });
+    }
+    await files.syncFileSystem();
+    await this.record(volume);
+    for (const { name } of sets) await waiting.removeTreeSafely(name);
   }
 
   /** Moves the waiting sets of a service to its volume. It can be repeated after a crash. */

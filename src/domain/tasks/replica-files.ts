@@ -10,6 +10,8 @@ export const KnownService = Type.Object({
   name: Name,
   /** Whether a replica that writes data gets a volume of its own. */
   may_hold_data: Type.Boolean(),
+  /** The version with which it will resume, if it is stopped or asleep, may hold data and has none yet. */
+  stopped_version: Type.Optional(Name),
 });
 export type KnownService = Static<typeof KnownService>;
 
@@ -23,6 +25,12 @@ export const ReplicaVolume = Type.Object({
   has_data: Type.Boolean(),
 });
 export type ReplicaVolume = Static<typeof ReplicaVolume>;
+
+/** An input that a replica has removed returns only in another version. */
+export interface InputVersion {
+  readonly path: string;
+  readonly version: string;
+}
 
 /** Leaves room in a volume's name for its kind and suffix. */
 const serviceNameLengthMax = 46;

@@ -1,5 +1,6 @@
 /** Tests that a service keeps the files that its replicas write, and which of them hold it on a node. */
 import assert from 'node:assert/strict';
+import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { writeTree } from '../../../src/core/tasks/testing.ts';
 import { until } from '../../support/until.ts';
@@ -80,36 +81,78 @@ describe('the files of a service’s replicas', () => {
     for (const path of ['/tmp/rows', 'db']) await untilRead('layer', path, 'row\n'.repeat(3));
   });
 
-  test('a directory of inputs that the service has renamed is data', async () => {
-    const { main, project } = cluster();
-    writeTree(project, { 'lib/code': 'code' });
-    const script = '[ -e renamed ] || mv lib renamed; exec sleep 900';
-    for (const version of ['V=1', 'V=2']) {
-      const flags = ['--sync', '--grace', '1s', '--env', version, '--', 'sh', '-c', script];
-      const { exitCode, stderr } = await main.muster(['deploy', 'mover', ...flags], {
-        cwd: project,
-      });
+  for (const [name, ...inputs] of [
+    ['copied', '--input', 'queue'],
+    ['synced', '--sync'],
+  ] as const) {
+    const deployIn = async (cwd: string, version: string) => {
+      const flags = [...inputs, '--grace', '1s', '--env', version, '--', 'sleep', '900'];
+      const { exitCode, stderr } = await cluster().main.muster(['deploy', name, ...flags], { cwd });
       assert.equal(exitCode, 0, stderr);
-      await untilRead('mover', 'renamed/code', 'code');
-    }
+    };
+    const run = (script: string) => expect('exec', name, '--', 'sh', '-ec', script);
+
+    test(`${name} inputs that the service has removed or moved return only in another version`, async () => {
+      const project = join(cluster().project, '..', name);
+      const paths = ['gone/a', 'moved/b', 'emptied/c', 'renewed/d', 'é 1', 'kept'];
+      writeTree(project, Object.fromEntries(paths.map((path) => [`queue/${path}`, 'old'])));
+      await deployIn(project, 'V=1');
+      await run('rm "queue/é 1"');
+      await until('it holds data', async () => (await show(name)).storage === 'stateful');
+      await run('cd queue; rm -r gone emptied/c renewed; mkdir renewed; mv moved done');
+      const list = 'find queue | sort; cat queue/done/b';
+      const left = await run(list);
+      for (const version of ['V=2', 'V=3']) {
+        await deployIn(project, version);
+        assert.equal(await run(list), left);
+      }
+      writeTree(project, { 'queue/gone/a': 'new' });
+      await deployIn(project, 'V=3');
+      await untilRead(name, 'queue/gone/a', 'new');
+      await run('echo changed >queue/kept');
+      await cluster().main.muster(['exec', name, '--', 'tee', 'queue/kept'], { stdin: 'mine' });
+      await expect('services', 'restart', name);
+      await untilRead(name, 'queue/kept', 'mine');
+    });
+  }
+
+  test('a stopped service resumes with the files that an earlier build has kept', async () => {
+    const { main } = cluster();
+    await expect('nodes', 'drain', 'nas');
+    await deploy('stopped', 'exec sleep 900');
+    await expect('nodes', 'resume', 'nas');
+    const { service, version } = await manifestOf('stopped');
+    await expect('services', 'stop', 'stopped');
+    await upgradeWithSet(service, version);
+    await until('it holds data', async () => (await show('stopped')).storage === 'stateful');
+    await deploy('stopped', 'exec sleep 901');
+    await expect('services', 'start', 'stopped');
+    await untilRead('stopped', 'notes.db', 'earlier\n');
+    assert.equal((await show('stopped')).tasks?.[0]?.node, main.name);
   });
 
-  test('the files that an earlier build has kept become a volume', async () => {
-    const { main } = cluster();
+  test('the files of another version that an earlier build has kept become a volume', async () => {
     await deploy('old', 'exec sleep 900', '--on', 'main');
-    const taskId = (await show('old')).tasks?.[0]?.id;
-    const attempts = `${main.home}/attempts`;
-    const manifest = await main.machine.expect(
-      'cat',
-      `${attempts}/active/${taskId}.1/placed-files.json`,
-    );
-    await main.kill();
-    const set = `${attempts}/services/${JSON.parse(manifest).service}/0123456789abcdef.01767225600000`;
-    await main.machine.expect('sh', '-c', 'mkdir -p "$0"; echo earlier >"$0/notes.db"', set);
-    await main.up();
+    await upgradeWithSet((await manifestOf('old')).service, '0123456789abcdef');
     await until(
       'the files are in a volume',
       async () => (await leftFiles('old', 'notes.db')) === 'earlier\n',
     );
   });
+
+  async function manifestOf(name: string) {
+    const { main } = cluster();
+    const taskId = (await show(name)).tasks?.[0]?.id;
+    const path = `${main.home}/attempts/active/${taskId}.1/placed-files.json`;
+    return JSON.parse(await main.machine.expect('cat', path));
+  }
+
+  /** Restarts the node with a file where earlier builds kept those of replicas. */
+  async function upgradeWithSet(service: string, version: string): Promise<void> {
+    const { main } = cluster();
+    await main.kill();
+    const set = `${main.home}/attempts/services/${service}/${version}.01767225600000`;
+    await main.machine.expect('sh', '-c', 'mkdir -p "$0"; echo earlier >"$0/notes.db"', set);
+    await main.up();
+  }
 });

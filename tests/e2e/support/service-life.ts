@@ -20,7 +20,7 @@ interface Runtime {
   readonly imageWorkdir?: string;
 }
 
-/** By the name of its service. Each provides the files `lib/seed` and `lib/code`. */
+/** By the name of its service. Each provides the files `lib/seed` and `lib/code`. Inputs also have `lib/inbox/`. */
 export const serviceRuntimes = {
   sandbox: { flags: ['--input', 'lib'] },
   overlay: { flags: ['--sync'] },
@@ -73,7 +73,7 @@ export function testServiceLife(
     }
     await untilOnline(main, 2);
     cluster = { bed, main, nas, project: join(main.machine.directory, 'project') };
-    writeTree(cluster.project, { 'lib/seed': '', 'lib/code': 'code' });
+    writeTree(cluster.project, { 'lib/seed': '', 'lib/code': 'code', 'lib/inbox/job': '' });
   });
 
   const names = Object.keys(runtimes);
@@ -123,10 +123,11 @@ export function testServiceLife(
     `notes.db state/index lib/seed ${runtimes[name]?.imageWorkdir ? '/work/own' : 'own'}`;
   const notes: string[] = [];
   let code = 'code';
+  let hasBeenUpdated = false;
   async function addNote(note: string): Promise<void> {
     notes.push(note);
     await forEach(async (name) => {
-      const script = `mkdir -p state && echo '${note}' | tee -a ${filesOf(name)}`;
+      const script = `rm -rf lib/inbox && mkdir -p state && echo '${note}' | tee -a ${filesOf(name)}`;
       const { exitCode, stderr } = await inside(name, script);
       assert.equal(exitCode, 0, `${name}: ${stderr}`);
     });
@@ -145,6 +146,9 @@ export function testServiceLife(
         `${text.repeat(4)}${runtimes[name]?.imageWorkdir ? 'code' : code}.\n`,
         name,
       );
+      // A synced directory is one input, so its update brings back what the service has removed.
+      const mayReturn = runtimes[name]?.flags.includes('--sync') && hasBeenUpdated;
+      if (!mayReturn) assert.doesNotMatch((await inside(name, 'ls lib')).stdout, /inbox/, name);
     });
   const untilRunning = () =>
     forEach((name) =>
@@ -247,7 +251,9 @@ export function testServiceLife(
 
   for (const [event, happen] of Object.entries(events))
     test(`the data survives ${event}`, async () => {
+      const earlierCode = code;
       await happen();
+      hasBeenUpdated = code !== earlierCode;
       await untilRunning();
       await assertNotes();
       await addNote(event);

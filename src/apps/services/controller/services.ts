@@ -40,7 +40,7 @@ import {
 } from '../model/changes.ts';
 import { withCreatedPaths } from '../model/created-paths.ts';
 import { type DataLocation, movedPathFor } from '../model/data-location.ts';
-import { mayHoldData } from '../model/data-volume.ts';
+import { knownServiceOf } from '../model/data-volume.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
 import { type KeptImage, keptImagesOf } from '../model/kept-images.ts';
 import { PlacedLinks } from '../model/placed-links.ts';
@@ -674,7 +674,7 @@ export class Services implements Reconciler {
     const kept = this.all.map((service) => ({
       id: service.id,
       nodeId: homeNodeOf(service, this.findProject(service.project?.name)?.nodeId ?? null),
-      known: { id: service.id, name: service.name, may_hold_data: mayHoldData(service) },
+      known: knownServiceOf(service),
       needsTrust: trustNeedOf(service.spec) !== null,
       containers: keptContainersOf(service),
       images: keptImagesOf(service, tasks.accountOf(service.owner)),

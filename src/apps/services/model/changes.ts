@@ -48,7 +48,7 @@ export function keptInputWarning(
     ({ field, after }) => after !== null && /^(inputs|input_directories|sync)\./.test(field),
   );
   if (!dataVolume || !sendsFiles) return undefined;
-  return `if ${name} has changed one of these files, it keeps its own copy; to use the new one, run: muster exec ${name} -- rm FILE && muster services restart ${name}`;
+  return `if ${name} has changed one of these files, it keeps its own copy; to use the new one, run: muster exec ${name} -- tee FILE <FILE && muster services restart ${name}`;
 }
 
 interface WithImage {

@@ -16,13 +16,13 @@ import { setupVariables } from '../../../domain/tasks/setup.ts';
 import type { Launch } from '../../../execution/ports.ts';
 import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
-import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { definedFields, lookUp } from '../../../lib/pick.ts';
 import type { RecentResults } from '../../../lib/recent-results.ts';
 import { traceHeaders } from '../../../lib/request-context.ts';
 import { usesNetwork } from '../../scheduler/placement/node-policy.ts';
 import { withProgramCheck } from '../model/program-check.ts';
+import { inputVersionsOf, replicaVersionOf } from '../model/replica-version.ts';
 import type { Prepared } from './attempt-hook.ts';
 import { type LaunchMounts, mountsOf } from './launch-mounts.ts';
 import { rankCommand } from './mpi.ts';
@@ -112,22 +112,7 @@ function replicaOf({
   spec,
 }: Assignment): Pick<Launch, 'replica' | 'containerId'> {
   if (service === undefined || spec.container_id !== undefined) return {};
-  // The other fields, such as the node, can differ between the replicas of one version.
-  const { command, entrypoint, image, env, inputs, input_directories, sync, setup, packages } =
-    spec;
-  const program = {
-    command,
-    entrypoint,
-    image,
-    env,
-    inputs,
-    input_directories,
-    sync,
-    setup,
-    packages,
-  };
-  const identity = canonicalJson({ ...program, volumes: spec.volumes });
-  const version = createHash('sha256').update(identity).digest('hex').slice(0, 16);
+  const version = replicaVersionOf(spec);
   const ignored = [
     progressFile,
     uploadsDirectory,
@@ -135,7 +120,13 @@ function replicaOf({
   ];
   const { data_volume: volume, layer_id: containerId } = spec;
   return {
-    replica: { service, version, ignored, ...(volume && { volume }) },
+    replica: {
+      service,
+      version,
+      ignored,
+      inputs: inputVersionsOf(spec),
+      ...(volume && { volume }),
+    },
     ...(containerId && { containerId }),
   };
 }
