@@ -27,7 +27,7 @@ import { KeyedSlots } from '../../lib/slots.ts';
 import { startConfined } from '../../lib/system/confined-process.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { AttemptStorage } from './attempt-storage.ts';
-import { type CachedTree, evictableTrees } from './model/trees.ts';
+import { type CachedTree, copySlotOf, evictableTrees } from './model/trees.ts';
 import type { FileProcessFacts, TreeEviction } from './ports/attempt-directories.ts';
 
 interface Deps {
@@ -39,6 +39,8 @@ interface Deps {
 
 /** Windows and macOS have no `files` user and no mounts, whichever user runs the node. */
 const isRoot = () => portableSystem === null && process.getuid?.() === 0;
+/** With root, lending renews the change time of each file, which then no longer shows what a task has changed. */
+const keepsCopies = () => portableSystem === null && !isRoot();
 
 export class AccountDirectories {
   readonly #deps: Deps;
@@ -111,6 +113,7 @@ export class AccountDirectories {
     const activeDirectories = [path, root.realPath()].map((each) => join(each, 'active'));
     return {
       activeDirectories,
+      keepsCopies: keepsCopies(),
       canMountTrees: await (this.#canMountTrees ??= isRoot() && canMountTrees(path)),
     };
   }
@@ -181,6 +184,24 @@ export class AccountDirectories {
       await discard(join(path, loan));
     }
     this.#loans.delete(directory);
+  }
+
+  /**
+   * Moves the working directory of a retired attempt to its slot, if it has one. See confined/work-copies.ts.
+   * @param isRetained The directory stays, and the slot is deleted.
+   */
+  async returnCopy(directory: string, isRetained: boolean): Promise<void> {
+    if (!keepsCopies()) return;
+    const { root: path, storage } = this.#deps;
+    using root = storage.open(path);
+    const work = `${relative(path, directory)}/work`;
+    for (const account of await this.#accounts()) {
+      const slot = `${account}/trees/${copySlotOf(basename(directory))}`;
+      if (!root.stat(slot)) continue;
+      const move = () => root.chmod(work, 0o700).then(() => root.rename(work, `${slot}/files`));
+      // The next attempt then makes a new copy.
+      await (isRetained ? root.remove(slot) : move()).catch(() => {});
+    }
   }
 
   /**

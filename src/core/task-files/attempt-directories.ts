@@ -526,6 +526,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async #retire(key: AttemptKey, keep: RetainedParts): Promise<void> {
     const directory = this.#active(key);
     await this.#releaseWork(directory);
+    await this.accounts.returnCopy(directory, keep.work);
     if (!keep.output && !keep.work) return this.#discard(directory);
     // Delete temporary files early, because they may be large.
     const temporary = ['tmp', writableCopiesDirectory];

@@ -401,6 +401,13 @@ export class ProcessWorkFiles implements WorkFiles {
     await this.#inWork(key, ({ channel }, work) => channel.call('copyTrees', { ...input, work }));
   }
 
+  async reuseCopy(key: WorkKey, trees: readonly string[]): Promise<void> {
+    if (!(await this.#use(key, async ({ started }) => started.keepsCopies)))
+      return await this.copyTrees(key, trees, [], true);
+    const input = { trees, nowMs: this.#clock.wallNow() };
+    await this.#inWork(key, ({ channel }, work) => channel.call('reuseCopy', { ...input, work }));
+  }
+
   async placeLayout(key: WorkKey, layout: TreeLayout): Promise<void> {
     await this.#inWork(key, ({ channel }, work) =>
       channel.call('placeLayout', { ...layout, work }),

@@ -154,6 +154,7 @@ export const workProtocol = {
       keepsTimes: Type.Boolean(),
     }),
   ).returns<void>(),
+  reuseCopy: operation(Type.Object({ work: Name, trees: Type.Array(Name), nowMs })).returns<void>(),
   placeLayout: operation(
     Type.Object({
       work: Name,

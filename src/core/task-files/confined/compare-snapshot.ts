@@ -22,7 +22,7 @@ export async function compareSnapshot(
   work: string,
   trees: readonly string[],
   listed: readonly Original[],
-  startedAt: number,
+  { startedAt, isAsCopied }: { startedAt: number; isAsCopied: (path: string) => boolean },
 ): Promise<readonly Original[]> {
   const absenceOf = absenceTest(work);
   const originals = new Map<string, Original>();
@@ -36,6 +36,7 @@ export async function compareSnapshot(
     await walk(tree, async ({ path: bytes, stats }) => {
       const path = /[\\\x80-\xff]/.test(bytes) ? textOfName(Buffer.from(bytes, 'latin1')) : bytes;
       if (originals.has(path)) return true;
+      if (isAsCopied(path) && !hasLostParent(path)) return false;
       if (!stats.isDirectory() && !hasLostParent(path) && (await isUnchanged(path))) return true;
       const fate = absenceOf(path, kindOf(stats)) ?? 'changed';
       if (fate === 'changed' && stats.isDirectory()) return !isUntouchedDirectory(work, path, tree);

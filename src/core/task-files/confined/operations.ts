@@ -26,10 +26,12 @@ import {
   isRewrittenAsInTree,
   unchangedTest,
 } from './unchanged-files.ts';
+import { WorkCopies } from './work-copies.ts';
 
 /** @param root The account's directory, with a final slash. */
 export function workOperations(root: string, descriptors: Descriptors): Dispatch {
   const cache = new TreeCache(`${root}trees/`);
+  const copies = new WorkCopies(cache);
   const watches = new Map<string, SetupWatch>();
   /** Returns the path of a lent working directory, with a final slash. */
   const lent = (work: string) => {
@@ -123,6 +125,7 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
         });
       }
     },
+    reuseCopy: ({ work, trees, nowMs }) => copies.fill(work, lent(work), trees, nowMs),
     placeLayout: ({ work, ...layout }) => placeLayout(lent(work), layout),
 
     async collect({
@@ -165,12 +168,16 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       const directory = lent(work);
       const environments = hasEnvironment ? environmentRoots(cache) : [];
       const { isSynced, isRewritten } = comparisonOf(directory, extractedTrees, { startedAt });
+      const isAsCopied = await copies.untouchedTest(work, directory);
       const isPlaced = async (path: string) =>
-        (await isSynced(path)) || environments.some((tree) => isAsInTree(directory, path, tree));
+        isAsCopied(path) ||
+        (await isSynced(path)) ||
+        environments.some((tree) => isAsInTree(directory, path, tree));
       const isSent = (name: string) =>
         listed.includes(name) ||
         extractedTrees.some((tree) => isTaken(`${cache.root}${tree}/files`, name));
       const isUntouched = (path: string) =>
+        isAsCopied(path) ||
         extractedTrees.some((tree) =>
           isUntouchedDirectory(directory, path, `${cache.root}${tree}/files`),
         );
@@ -182,13 +189,13 @@ export function workOperations(root: string, descriptors: Descriptors): Dispatch
       );
     },
     alteredInputs: ({ work, inputs, startedAt }) => alteredInputs(lent(work), inputs, startedAt),
-    compareSnapshot: ({ work, extractedTrees, listed, startedAt }) =>
+    compareSnapshot: async ({ work, extractedTrees, listed, startedAt }) =>
       compareSnapshot(
         lent(work),
         // After a reboot, a tree is gone. Its files then count as never sent, which loses nothing.
         extractedTrees.map((tree) => `${cache.root}${tree}/files/`).filter((it) => existsSync(it)),
         listed,
-        startedAt,
+        { startedAt, isAsCopied: await copies.untouchedTest(work, lent(work)) },
       ),
     missing: ({ work, aliases, globs, paths }) =>
       missingOutputs({ root: lent(work), aliases }, globs, paths),

@@ -11,8 +11,8 @@ import { descriptor } from '../../../lib/linux/mount-api.ts';
 import { renameWhenFree } from '../../../lib/system/rename-when-free.ts';
 import { copyContent, isInside, takeTurns } from './file-content.ts';
 
-/** Whether an overlay shows the tree's own entry. */
-export const isSameInode = (found: fs.Stats, cached: fs.Stats): boolean =>
+/** Whether two results of stat(2) are of one inode in one state, as when an overlay shows a tree's entry. */
+export const isSameInode = (found: fs.Stats, cached: Pick<fs.Stats, 'ino' | 'ctimeMs'>): boolean =>
   found.ino === cached.ino && found.ctimeMs === cached.ctimeMs;
 
 /**
@@ -130,20 +130,28 @@ export function isTaken(root: string, path: string): boolean {
   return true;
 }
 
+interface CopyOptions {
+  /** The roots of mounted trees that take precedence. */
+  readonly above: readonly string[];
+  /** The modification time for all files, in seconds. Default: their own. */
+  readonly modifiedAt?: number;
+  /** Whether the target already has an entry, with all below it. */
+  readonly skips?: (path: string) => boolean;
+}
+
 /**
  * Copies a tree with the result of an overlay: directories merge, and any other entry of `target` hides
  * the tree's.
- * @param options.above The roots of mounted trees that take precedence.
- * @param options.modifiedAt The modification time for all files, in seconds. Default: their own.
  */
 export async function copyTree(
   source: string,
   target: string,
-  { above, modifiedAt }: { readonly above: readonly string[]; readonly modifiedAt?: number },
+  { above, modifiedAt, skips }: CopyOptions,
 ): Promise<void> {
   /** The times of directories and links. Adding an entry changes the time of its directory. */
   const times = new Map<Buffer, number>();
   await walk(source, async ({ path, stats }) => {
+    if (skips?.(path)) return false;
     const covers = above.map((root) =>
       fs.lstatSync(bytePath(root, path), { throwIfNoEntry: false }),
     );
@@ -166,5 +174,11 @@ export async function copyTree(
     }
     return true;
   });
-  for (const [path, timeMs] of times) setTime(path, timeMs);
+  restoreTimes(times);
+}
+
+/** Leaves an entry that already has its time as it is, including its change time. */
+export function restoreTimes(times: ReadonlyMap<Buffer, number>): void {
+  for (const [path, timeMs] of times)
+    if (wholeMs(fs.lstatSync(path).mtimeMs) !== wholeMs(timeMs)) setTime(path, timeMs);
 }

@@ -76,7 +76,7 @@ export async function isRewrittenAsInTree(
 }
 
 /** The two files must have the same size. */
-async function hasSameContent(work: string, path: string, tree: string): Promise<boolean> {
+export async function hasSameContent(work: string, path: string, tree: string): Promise<boolean> {
   using found = openOwnFile(work, path);
   if (found === undefined) return false;
   using cached = descriptor(fs.openSync(localPath(tree, path), 'r'));

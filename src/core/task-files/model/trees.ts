@@ -25,6 +25,8 @@ const retention = {
   input: { idleMsMax: taskLimits.inputRetentionMs, countMax: taskLimits.unusedInputTreesMax },
   env: environments,
   packages: environments,
+  /** The working directory of an earlier attempt, or the slot for it. See confined/work-copies.ts. */
+  copy: { idleMsMax: 600_000, countMax: Infinity },
   /** An unused draft is the remainder of a failure, unless it was created during the eviction. */
   draft: { idleMsMax: lowDiskIdleMs, countMax: Infinity },
 };
@@ -34,6 +36,9 @@ export type TreeKind = keyof typeof retention;
 export function isTreeOfKind(name: string, kind: string): boolean {
   return name.startsWith(`${kind}-`);
 }
+
+/** @param work The name of a working directory. */
+export const copySlotOf = (work: string): string => `copy-${work}`;
 
 /** Whether a tree was built by a setup command or an installation, which take long to repeat. */
 export function isEnvironment(name: string): boolean {

@@ -77,6 +77,8 @@ export interface RetainedAttempt {
 export interface FileProcessFacts {
   /** Whether a launch may name trees. */
   readonly canMountTrees: boolean;
+  /** Whether the working directories of retired attempts return to the cache. */
+  readonly keepsCopies: boolean;
   /** The host paths of the parent of running attempts' directories. */
   readonly activeDirectories: readonly string[];
 }

@@ -213,6 +213,11 @@ export interface WorkFiles {
     above?: readonly string[],
     keepsTimes?: boolean,
   ): Promise<void>;
+  /**
+   * Like `copyTrees` with their own times. A node without root starts from the working directory of a retired
+   * attempt with the same trees, and keeps this one for a later attempt.
+   */
+  reuseCopy(work: WorkKey, trees: readonly string[]): Promise<void>;
   /** Creates a directory with subdirectories and links. Rejects links that leave it. */
   placeLayout(work: WorkKey, layout: TreeLayout): Promise<void>;
 

@@ -86,9 +86,12 @@ export function inputsHook(
         replaced.length > 0 && (await workFiles.takenPaths(assignment, trees, replaced)).length > 0;
       if (!isMounted || (await isInTheWay())) {
         const hasTimes = spec.sync === undefined || spec.sync.times !== undefined;
+        const isJob = spec.lifetime !== 'service' && !isForSetup;
         await unlessAborted(
           abort,
-          workFiles.copyTrees(assignment, trees, [], keepsTimes && hasTimes),
+          isJob && keepsTimes && hasTimes
+            ? workFiles.reuseCopy(assignment, trees)
+            : workFiles.copyTrees(assignment, trees, [], keepsTimes && hasTimes),
         );
         return undefined;
       }
