@@ -55,6 +55,12 @@ def is_by_product(path: str) -> bool:
     return path.startswith(".") or is_machine_local(path)
 
 
+def restricted_mode(local: int, result: int) -> int:
+    """The mode of a local directory that the task has restricted. It has received it with the mode 755."""
+    lost = sum(bits & 0o055 & ~result if result & bits else bits for bits in (0o070, 0o007))
+    return local & 0o7777 & ~lost
+
+
 def creation_mode(result: int) -> int:
     """Tasks run under umask 022, so two modes show that the command has not chosen one."""
     return {0o644: 0o666, 0o755: 0o777}.get(result & 0o777, result & 0o777)

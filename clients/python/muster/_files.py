@@ -21,7 +21,15 @@ from pathlib import Path, PurePosixPath
 from typing import IO, Any, Callable, Iterator, Mapping, NamedTuple, Sequence
 
 from ._api import Api, MusterError, segment
-from ._directory import LocalDirectory, creation_mode, is_by_product, is_machine_local, is_own_directory, unescape
+from ._directory import (
+    LocalDirectory,
+    creation_mode,
+    is_by_product,
+    is_machine_local,
+    is_own_directory,
+    restricted_mode,
+    unescape,
+)
 from ._merge import TaskChanges
 
 _CHUNK_BYTES = 1 << 20
@@ -242,6 +250,8 @@ class _Delivery:
         if is_link and _selected_destination(self._is_selected, entry.path, os.readlink(target)):
             target.unlink()
         target.mkdir(creation_mode(entry.mode) | 0o700, exist_ok=True)
+        if self._changes.restricts(entry.path, entry.mode) and not target.is_symlink():
+            target.chmod(restricted_mode(target.stat().st_mode, entry.mode))
         return _target_of(self.local.root, entry.path + "/entry", self._follows_links).parent.resolve()
 
     def _save_file(self, entry: _Entry, content: IO[bytes]) -> list[Path]:

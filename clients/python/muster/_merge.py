@@ -95,6 +95,13 @@ class TaskChanges:
         reason = "the local file has changed since it was sent" if original else "the task did not receive the local file"
         return Decision(verdict, reason, earlier is not None and (not self._is_partial or "is_partial" in earlier))
 
+    def restricts(self, path: str, mode: int) -> bool:
+        """Whether the task has taken access away from a local directory, and that may take effect."""
+        original = self.originals.get(path)
+        may_change = self._is_origin and not self._is_partial and not self._task.get("is_untrusted")
+        was_open = original is not None and original.fingerprint == "/" and original.mode & 0o055 == 0o055
+        return may_change and was_open and mode & 0o055 != 0o055
+
     def remember(self, escaped_path: str, fingerprint: str) -> None:
         """Notes that a result of this task is at a path. ``delivered-files.ts`` describes the format."""
         entry = {"path": escaped_path, "fingerprint": fingerprint, "source": self.source, "keys": self._keys}

@@ -147,6 +147,13 @@ const cases: Readonly<Record<string, Case>> = {
     after: { '.settings': '2\n' },
     kept: ['1\n'],
   },
+  'a directory loses the access that the task has taken away': {
+    before: { 'keys/k': '1', 'team/t': '2', 'own/o': '3' },
+    flags: '--sync',
+    script: 'chmod 700 keys; chmod o-rx team',
+    after: { 'keys/k': '1', 'team/t': '2', 'own/o': '3' },
+    modes: { keys: [0o775, 0o700], team: [0o775, 0o770], own: [0o750, 0o750] },
+  },
   'a replacement keeps its mode, apart from what the task has changed': {
     before: { secret: '1', tool: '2' },
     flags: '--sync',

@@ -344,7 +344,15 @@ export class Delivery {
 
   /** Resolves with the hashes of the outputs of which the directory now has a complete copy. */
   async #save(entries: readonly SavedFile[], transfer: Transfer, isUnchanged: IsUnchanged) {
-    const { selection, subdirectory = '', onBytes, signal, delivered, followsLinks } = transfer;
+    const {
+      selection,
+      subdirectory = '',
+      onBytes,
+      signal,
+      delivered,
+      followsLinks,
+      changes,
+    } = transfer;
     const { directory } = this;
     const whole = new Set<string | undefined>();
     let omittedCount = 0;
@@ -357,6 +365,8 @@ export class Delivery {
         if (isRegularFile(entry) && entry.sha256)
           delivered.present.push({ path, sha256: entry.sha256 });
       }
+      if (verdict === 'save' && entry.directory && subdirectory === '' && changes?.restricts(entry))
+        directory.restrict(entry, followsLinks);
       if (verdict !== 'save' && verdict !== 'present' && !entry.directory) omittedCount += 1;
       return verdict === 'save';
     };

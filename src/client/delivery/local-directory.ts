@@ -15,7 +15,7 @@ import { forEachConcurrently } from '../../lib/slots.ts';
 import { flushFileSystem, separateFlushesMax } from '../../lib/system/flush-file-system.ts';
 import { directoryFor, hashFile, type SavedFile } from '../files.ts';
 import { ownDirectoryIn } from '../own-directory.ts';
-import { replacementModeOf } from './merge.ts';
+import { replacementModeOf, restrictedModeOf } from './merge.ts';
 
 type NativePath = string | Buffer;
 
@@ -112,6 +112,15 @@ export class LocalDirectory {
       // Only the file's owner may set its time.
       if (codeOf(error) !== 'EPERM') throw error;
     }
+  }
+
+  /** Takes away the access that a task has taken from its copy of a directory. */
+  restrict(entry: SavedFile, followsLinks: boolean): void {
+    const { path, mode = 0o755 } = entry;
+    if (this.refusalOf(path, entry, { followsLinks }) !== undefined) return;
+    const local = localPath(this.root, path);
+    const found = statOf(local);
+    if (found?.isDirectory()) fs.chmodSync(local, restrictedModeOf(found.mode, mode));
   }
 
   /** Returns undefined if there is no entry. An entry that cannot be read equals nothing. */

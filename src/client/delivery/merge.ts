@@ -62,3 +62,12 @@ export function replacementModeOf(
   const { original, result, local } = modes;
   return (local | (result & ~original & allowed)) & ~(original & ~result) & 0o777;
 }
+
+/**
+ * The mode of a local directory that the task has restricted. Tasks receive directories with the mode 755, so
+ * the group or others lose write access only together with all other access.
+ */
+export function restrictedModeOf(local: number, result: number): number {
+  const lostOf = (bits: number) => (result & bits ? bits & 0o055 & ~result : bits);
+  return local & 0o7777 & ~(lostOf(0o070) | lostOf(0o007));
+}

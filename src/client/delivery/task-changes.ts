@@ -1,8 +1,10 @@
 /** Collects what `merge` needs to know about the changes of one task, and about the local files they meet. */
 import { posix } from 'node:path';
 import type { TaskView } from '../../core/tasks/api/tasks.ts';
+import { isRestricted } from '../../domain/tasks/changed-files.ts';
 import type { Original } from '../../domain/tasks/file-tree.ts';
-import { unpackOriginals } from '../../domain/tasks/originals.ts';
+import { directoryFingerprint, unpackOriginals } from '../../domain/tasks/originals.ts';
+import { isRelativePath } from '../../domain/tasks/spec.ts';
 import { textOfPath } from '../../lib/byte-names.ts';
 import { matchesPatterns } from '../../lib/glob.ts';
 import { type DeliveredFile, type DeliveredFiles, keyOf } from './delivered-files.ts';
@@ -127,6 +129,21 @@ export class TaskChanges {
           ? 'its task did not complete'
           : conflict,
     };
+  }
+
+  /** Whether the task has taken access away from a local directory, and that may take effect. */
+  restricts({ path, mode = 0o755 }: { readonly path: string; readonly mode?: number }): boolean {
+    const original = this.originals?.get(path);
+    const mayChange =
+      isRelativePath(path) &&
+      this.#directory.isCurrent &&
+      !this.isPartial &&
+      !this.#task.is_untrusted;
+    return (
+      mayChange &&
+      original?.fingerprint === directoryFingerprint &&
+      isRestricted(original.mode, mode)
+    );
   }
 
   /** Notes that a result of this task is at a path. */

@@ -50,3 +50,7 @@ export const hiddenOmission = 'hidden; name it with --output';
 
 /** Whether a directory has at least the access that `mkdir` gives under the umask of tasks. */
 export const isOpenDirectory = (mode: number): boolean => (mode & 0o055) === 0o055;
+
+/** Whether a task has taken access away from a directory that it has received. */
+export const isRestricted = (original: number, result: number): boolean =>
+  isOpenDirectory(original) && !isOpenDirectory(result);

@@ -40,6 +40,8 @@ const quietChanges: readonly [before: Record<string, string>, command: string][]
   [{ 'old/v': '1', 'new/v': '2' }, 'cat old/v new/v; mv old t; mv new old; mv t new'],
   [{ a: '1' }, 'touch -r a time; printf 2 > a; touch -r time a; rm time'],
   [{}, 'mkdir -p x/y'],
+  [{ 'sub/e': '1' }, 'chmod 700 sub'],
+  [{ 'sub/deep/e': '1' }, 'chmod -R o-rx sub'],
 ];
 
 /** Includes the directories and the modes. */
@@ -103,6 +105,31 @@ for (const [kind, uid] of Object.entries(nodeUsers))
       for (const [before, command] of quietChanges)
         for (const isScript of [false, true])
           for (const isBatch of [false, true]) await compare(before, command, isScript, isBatch);
+    });
+
+    test('a program that names no directory reads the local one', async () => {
+      for (const line of ['ls -R', 'grep -r 1', 'find -name e'])
+        await compare({ 'sub/e': '1\n', a: '' }, line, false, false);
+    });
+
+    test('no item sees what an earlier one has done to its project', async () => {
+      const files = Object.fromEntries(
+        Array.from({ length: 30 }, (_, at) => [`d${at % 3}/${at}`, `${at}\n`]),
+      );
+      const list = 'find . -path ./.muster -prune -o -printf "%p %y %m\\n" | sort; cat d*/*';
+      const script = `${list}; echo x >>d0/0; rm d1/1; mv d2 d$1; mkdir -m 500 new; chmod 700 d1`;
+      const directory = project({ ...files, 'job.sh': script });
+      const { stdout: expected } = await node.run(directory, 'sh', '-c', list);
+      const args = ['map', '-j1', '--discard-changes', 'sh job.sh {}', ':::', ...'abcdefgh'];
+      const { stdout, stderr } = await node.run(directory, 'muster', ...args);
+      assert.equal(stdout, expected.repeat(8), stderr);
+    });
+
+    test('a temporary file that is not returned is named', async () => {
+      const run = (line: string) =>
+        node.run(project({ a: '1' }), 'muster', 'run', 'sh', '-c', line);
+      const { stderr } = await run('sort a >/tmp/scratch; sort -o /tmp/out /tmp/scratch');
+      assert.match(stderr, /nor returning temporary files of the node: \/tmp\/out;/);
     });
 
     test('a hidden file that is not returned is named', async () => {

@@ -53,6 +53,15 @@ export function runsLocalCode(commands: readonly SimpleCommand[]): boolean {
   return commands.slice(before.length + 1).some((it) => isLocalCode(it, directory));
 }
 
+/** Whether the command is a single program that reads the current directory because it names no other. */
+export function impliesDirectory(commands: readonly SimpleCommand[]): boolean {
+  const [program = '', ...args] = commands.length === 1 ? (commands[0]?.words ?? []) : [];
+  const operands = args.filter((it) => !it.startsWith('-')).length;
+  if (program === 'find') return /^(-[a-z]{2}|[(!]?$)/.test(args[0] ?? '');
+  if (program === 'grep') return operands === 1 && args.some((it) => /^-[a-zA-Z]*[rR]/.test(it));
+  return /^(ls|du|tree)$/.test(program) && operands === 0 && !args.includes('--version');
+}
+
 /** Whether one of these files has the path of another, as a document, a playlist or a manifest does. */
 function refersToOthers(named: readonly string[], directory: string): boolean {
   const isOther = (path: string | undefined) =>

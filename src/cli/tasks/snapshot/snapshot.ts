@@ -31,7 +31,8 @@ import { commandsOfScript, type SimpleCommand } from '../shell-commands.ts';
 import { localFlags, type RunOptions } from '../spec.ts';
 import { type Named, NameFinder, type PathWord, pathWordsOf, withinTest } from './named-files.ts';
 import { lentMachinesFor, settleProject, sizeProblemOf } from './project-consent.ts';
-import { runsLocalCode } from './runs-local-code.ts';
+import { impliesDirectory, runsLocalCode } from './runs-local-code.ts';
+import { temporaryPathsOf } from './temporary-paths.ts';
 
 type Words = readonly string[];
 
@@ -45,6 +46,8 @@ export interface Scope {
   /** The words with placeholders. */
   readonly varying: readonly PathWord[];
   readonly isProject: boolean;
+  /** See `temporaryPathsOf`. */
+  readonly temporary: Words;
   /** Finds what the task should get of some words. */
   find(this: void, ...query: Parameters<NameFinder['find']>): Named;
   sideFilesOf(this: void, path: string): Words;
@@ -100,6 +103,8 @@ export function scopeOf(
   };
   const named = find(words.filter(({ text }) => !hasPlaceholder(text)));
   const isInWorkTree = () => ![undefined, homeOf(cli)].includes(workTreeOf(process.cwd()));
+  const { input, mount, volume, cache, image, checkpoint } = options;
+  const hasOwnFiles = [input, mount, volume, cache, image, checkpoint].some((it) => it?.length);
   const isProject =
     options.sync === undefined &&
     options.workdir === undefined &&
@@ -107,10 +112,21 @@ export function scopeOf(
     (items.areCode === true ||
       runsLocalCode(commands) ||
       runsLocalCode(setup) ||
+      (impliesDirectory(commands) && !hasOwnFiles) ||
       ((items.areFiles === true || named.files.length + named.directories.length > 0) &&
         isInWorkTree()));
   const varying = words.filter(({ text }) => hasPlaceholder(text));
-  return { named, varying, isProject, find, sideFilesOf: (path) => finder.sideFilesOf(path) };
+  const usesLocalFiles =
+    isProject || items.areFiles || named.files.length + named.directories.length > 0;
+  const temporary = usesLocalFiles && !options.each ? temporaryPathsOf(commands, options) : [];
+  return {
+    named,
+    varying,
+    isProject,
+    temporary,
+    find,
+    sideFilesOf: (path) => finder.sideFilesOf(path),
+  };
 }
 
 const homeOf = ({ env }: Pick<Cli, 'env'>) => realPathOf(env['HOME'] || homedir());
@@ -139,10 +155,14 @@ export interface Snapshot {
  */
 export async function takeSnapshot(
   cli: Cli,
-  { named, isProject }: Pick<Scope, 'named' | 'isProject'>,
+  { named, isProject, temporary }: Pick<Scope, 'named' | 'isProject' | 'temporary'>,
   options: RunOptions,
   isLeftOut: (path: string, stats: Stats) => boolean = () => false,
 ): Promise<Snapshot> {
+  if (temporary.length > 0)
+    await cli.note(
+      `muster: neither sending nor returning temporary files of the node: ${printable(listOfPaths(temporary))}; use a path in this directory`,
+    );
   const scannedAtMs = Date.now();
   const all = [...named.files, ...named.directories];
   const confirmed = new Set<string>();

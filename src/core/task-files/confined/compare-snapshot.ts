@@ -8,7 +8,7 @@ import { fingerprintOf } from '../../../domain/tasks/originals.ts';
 import { localPath, textOfName } from '../../../lib/byte-names.ts';
 import { descriptor } from '../../../lib/linux/mount-api.ts';
 import { isInside, sha256Of } from './file-content.ts';
-import { bytePath, isUntouchedDirectory, walk } from './trees.ts';
+import { bytePath, isAsInTree, isUntouchedDirectory, walk } from './trees.ts';
 import { unchangedTest } from './unchanged-files.ts';
 
 type Fate = Original['fate'];
@@ -39,7 +39,8 @@ export async function compareSnapshot(
       if (isAsCopied(path) && !hasLostParent(path)) return false;
       if (!stats.isDirectory() && !hasLostParent(path) && (await isUnchanged(path))) return true;
       const fate = absenceOf(path, kindOf(stats)) ?? 'changed';
-      if (fate === 'changed' && stats.isDirectory()) return !isUntouchedDirectory(work, path, tree);
+      if (fate === 'changed' && stats.isDirectory() && isAsInTree(work, path, tree))
+        return !isUntouchedDirectory(work, path, tree);
       const fingerprint = await fingerprintAt(bytePath(tree, bytes), stats);
       originals.set(path, {
         path,

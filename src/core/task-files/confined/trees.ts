@@ -3,6 +3,7 @@
  * Nothing here follows a symbolic link.
  */
 import * as fs from 'node:fs';
+import { isRestricted } from '../../../domain/tasks/changed-files.ts';
 import { wholeMs } from '../../../domain/tasks/file-tree.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { localPath } from '../../../lib/byte-names.ts';
@@ -30,7 +31,7 @@ export function isAsInTree(work: string, path: string, tree: string): boolean {
   const cached = statIn(tree, path);
   const found = cached && statIn(work, path);
   if (!cached || !found) return false;
-  if (cached.isDirectory()) return found.isDirectory();
+  if (cached.isDirectory()) return found.isDirectory() && !isRestricted(cached.mode, found.mode);
   const targetIn = (root: string) => fs.readlinkSync(localPath(root, path), 'latin1');
   if (cached.isSymbolicLink()) return found.isSymbolicLink() && targetIn(work) === targetIn(tree);
   if (cached.mode !== found.mode) return false;

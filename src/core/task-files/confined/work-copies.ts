@@ -171,7 +171,7 @@ async function reset(
       original?.isDirectory() &&
       inputs.get(path)?.isDirectory() !== false
     ) {
-      if ((stats.mode & 0o7777) !== 0o755) fs.chmodSync(local, 0o755);
+      if (stats.mode !== original.mode) fs.chmodSync(local, original.mode & 0o777);
       times.set(local, original.mtimeMs);
       return true;
     }

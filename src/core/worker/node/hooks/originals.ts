@@ -91,7 +91,8 @@ async function findOriginals(
         });
 
   const { outputs = [], output_metadata: metadata } = outcome;
-  const stored = new Set([...outputs, ...(metadata?.links ?? [])].map(({ path }) => path));
+  const entries = [...outputs, ...(metadata?.links ?? []), ...(metadata?.directories ?? [])];
+  const stored = new Set(entries.map(({ path }) => path));
   // The changed files in an archive, and those that stay on this node, are not listed.
   const isUnlisted =
     outputs.some((file) => file.packed_files !== undefined) || hasChangesOnNode(outcome);
