@@ -110,7 +110,10 @@ export async function readRemovals(files: Directory, manifest: Manifest): Promis
     const isPlain = path.split('/').every((name) => !/^\.{0,2}$/.test(name));
     return isPlain && version === versionOf(path) ? path : [];
   });
-  return new Set(paths);
+  const removed = new Set(paths);
+  // A directory returns with a new input below it.
+  const sent = manifest.inputs?.map(({ path }) => inputPathOf(path)) ?? [];
+  return removed.difference(new Set(sent.filter((it) => !removed.has(it)).flatMap(lineageOf)));
 }
 
 /** Deletes the copies of removed inputs. Call it before the volume's files are added, which has the parents. */
