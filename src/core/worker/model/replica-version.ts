@@ -10,7 +10,7 @@ const digestOf = (value: unknown) =>
 /** Stored files are named by this value, so it must stay the same in later releases. */
 export function replicaVersionOf(spec: TaskSpec): string {
   // The other fields, such as the node, can differ between the replicas of one version.
-  const { command, entrypoint, image, env, setup, packages, volumes } = spec;
+  const { command, entrypoint, image, env = {}, setup, packages, volumes } = spec;
   const { inputs, input_directories, sync } = spec;
   const program = { command, entrypoint, image, env, setup, packages, volumes };
   return digestOf({ ...program, inputs, input_directories, sync });
