@@ -21,7 +21,10 @@ export type DirectoryHandle = Disposable &
     | 'sync'
     | 'watch'
     | 'writeFile'
-  > & { rename(from: string, to: string): Promise<void> };
+  > & {
+    openDirectory(path: string): DirectoryHandle;
+    rename(from: string, to: string): Promise<void>;
+  };
 
 export interface AttemptStorage {
   open(path: string): DirectoryHandle;

@@ -64,6 +64,10 @@ class PathDirectory implements DirectoryHandle {
     return join(this.#path, Buffer.from(path).toString());
   }
 
+  openDirectory(path: string): DirectoryHandle {
+    return new PathDirectory(this.#at(path));
+  }
+
   realPath(): string {
     return fs.realpathSync(this.#path);
   }

@@ -21,14 +21,16 @@ export async function findWrittenFiles(
   const found = { files: Array.of<WrittenFiles['files'][number]>(), count: 0, diskBytes: 0 };
   const directories = [''];
   let entries = 0;
-  for (const directory of directories)
-    for (const name of await root.list(work + directory).catch(() => [])) {
+  for (const directory of directories) {
+    // One handle saves resolving the path for each entry.
+    using parent = findDirectory(root, work + directory);
+    for (const name of (await parent?.list().catch(() => [])) ?? []) {
       if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
       // The rest may contain results, and may have any size.
       if (entries > taskLimits.syncEntriesMax + taskLimits.outputFilesMax)
         return { ...found, count: entries, diskBytes: 2 ** 50 };
       const path = `${directory}/${name}`;
-      const stats = root.stat(work + path);
+      const stats = parent?.stat(name);
       found.diskBytes += 512 * (stats?.blocks ?? 0);
       if (stats?.isDirectory() && stats.size <= taskLimits.outputDirectoryBytesMax)
         directories.push(path);
@@ -40,5 +42,14 @@ export async function findWrittenFiles(
         if (++found.count <= listedMax) found.files.push({ path: path.slice(1), mayBeInput });
       }
     }
+  }
   return { ...found, isEmpty: entries === 0 };
+}
+
+function findDirectory(root: DirectoryHandle, path: string): DirectoryHandle | undefined {
+  try {
+    return root.openDirectory(path);
+  } catch {
+    return undefined;
+  }
 }

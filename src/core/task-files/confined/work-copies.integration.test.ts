@@ -72,7 +72,7 @@ function setUp(t: TestContext) {
   // All files have the same size and time, so only their content tells them apart.
   const files = { top: '1', 'a/f': '2', 'a/deep/g': '3', 'b/f': '4', 'b/é': '5' };
   writeTree(`${cache.root}sync-1/files`, files);
-  writeTree(`${cache.root}sync-2/files`, files);
+  writeTree(`${cache.root}sync-2/files`, { 'a/deep/g': '3', 'a/f': '8', b: '9', 'new/f': '0' });
   writeTree(`${cache.root}env-1/files`, { 'venv/lib': '6', top: '7' });
   fs.symlinkSync('a/f', `${cache.root}sync-1/files/link`);
   execFileSync('find', [cache.root, '-exec', 'touch', '-h', '-d', '2020-01-01', '{}', '+']);
@@ -94,9 +94,9 @@ function setUp(t: TestContext) {
       retire: () => fs.renameSync(directory, `${cache.root}${copySlotOf(work)}/files`),
     };
   }
-  async function newCopy(inputs: Record<string, string>) {
+  async function newCopy(inputs: Record<string, string>, names: readonly string[]) {
     const { directory } = create(inputs);
-    for (const name of trees) await copyTree(cache.filesOf(name), directory, { above: [] });
+    for (const name of names) await copyTree(cache.filesOf(name), directory, { above: [] });
     return describeTree(directory, Object.keys(inputs));
   }
   const slots = () => fs.readdirSync(cache.root).filter((name) => name.startsWith('copy-'));
@@ -112,12 +112,13 @@ test(
     const attempts = fc.record({
       inputs: fc.constantFrom(...inputSets),
       steps: fc.array(fc.tuple(fc.constantFrom(...commands), path, path), { maxLength: 2 }),
+      names: fc.constantFrom(trees, trees, ['sync-2']),
       waits: fc.boolean(),
     });
-    for (const { inputs, steps, waits } of await fc.sample(attempts, { numRuns: 80 })) {
-      const { directory, untouchedTest, retire } = await start(inputs);
+    for (const { inputs, steps, names, waits } of await fc.sample(attempts, { numRuns: 80 })) {
+      const { directory, untouchedTest, retire } = await start(inputs, names);
       const before = describeTree(directory, Object.keys(inputs));
-      assert.deepEqual(before, await newCopy(inputs));
+      assert.deepEqual(before, await newCopy(inputs, names));
       for (const [command, ...args] of steps)
         spawnSync('sh', ['-c', command, 'sh', ...args], { cwd: directory });
       const after = describeTree(directory, Object.keys(inputs));
@@ -131,22 +132,18 @@ test(
   },
 );
 
-test(
-  'only changed files are copied again, and other trees replace a spare copy',
-  options,
-  async (t) => {
-    const { start, slots } = setUp(t);
-    const first = await start();
-    const stateOf = (directory: string) => fs.statSync(`${directory}a/deep/g`).ctimeMs;
-    const copiedAt = stateOf(first.directory);
-    fs.writeFileSync(`${first.directory}b/f`, 'changed');
-    first.retire();
-    await delay(2 * fileTimeLagMs);
-    const second = await start({ 'in/1': 'item' });
-    assert.equal(stateOf(second.directory), copiedAt);
-    assert.ok((await second.untouchedTest())('a'));
-    second.retire();
-    await start({}, ['sync-2']);
-    await until('one slot remains', () => slots().length === 1);
-  },
-);
+test('only changed files are copied again, also for other trees', options, async (t) => {
+  const { start, slots } = setUp(t);
+  const first = await start();
+  const stateOf = (directory: string) => fs.statSync(`${directory}a/deep/g`).ctimeMs;
+  const copiedAt = stateOf(first.directory);
+  fs.writeFileSync(`${first.directory}b/f`, 'changed');
+  first.retire();
+  await delay(2 * fileTimeLagMs);
+  const second = await start({ 'in/1': 'item' });
+  assert.equal(stateOf(second.directory), copiedAt);
+  assert.ok((await second.untouchedTest())('a'));
+  second.retire();
+  assert.equal(stateOf((await start({}, ['sync-2'])).directory), copiedAt);
+  await until('one slot remains', () => slots().length === 1);
+});

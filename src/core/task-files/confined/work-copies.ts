@@ -1,5 +1,5 @@
 /**
- * Gives an attempt the working directory of an earlier one with the same trees, inside the file process. A
+ * Gives an attempt the working directory of an earlier one, inside the file process. A
  * node without root cannot mount trees, and would otherwise copy the whole project for each item.
  *
  * A copy has a *slot* in the cache. When the attempt is retired, the privileged process moves its working
@@ -27,8 +27,8 @@ import {
 import { hasSameContent } from './unchanged-files.ts';
 
 interface Stamp extends Pick<fs.Stats, 'ino' | 'ctimeMs'> {
-  /** The entry was so new that a further change might have left its change time as it is. */
-  readonly isRacy: boolean;
+  /** The entry is of other trees, or was so new that a further change might have kept its change time. */
+  readonly isInDoubt: boolean;
 }
 
 interface Copy {
@@ -70,8 +70,8 @@ export class WorkCopies {
     await walk(directory, ({ path, stats }) => {
       if (isKept(path)) return false;
       const { ino, ctimeMs } = stats;
-      const isRacy = ctimeMs >= Date.now() - fileTimeLagMs;
-      if (!inputs.has(path)) stamps.set(path, { ino, ctimeMs, isRacy });
+      const isInDoubt = ctimeMs >= Date.now() - fileTimeLagMs;
+      if (!inputs.has(path)) stamps.set(path, { ino, ctimeMs, isInDoubt });
       return true;
     });
     fs.mkdirSync(this.#cache.root + copySlotOf(work), { recursive: true });
@@ -87,7 +87,7 @@ export class WorkCopies {
     return (path) => !/[\\\x80-\uffff]/.test(path) && isUntouched(path);
   }
 
-  /** If no spare copy has these trees, another one is deleted, so that there is at most one for each task. */
+  /** Prefers a copy of the same trees. After an edit of the project, most files of another one still fit. */
   #takeSpare(trees: readonly string[], nowMs: number) {
     const spares = [...this.#copies].flatMap(([work, copy]) => {
       const slot = this.#cache.root + copySlotOf(work);
@@ -95,11 +95,15 @@ export class WorkCopies {
       return fs.existsSync(`${slot}/files`) ? { ...copy, work, slot, files: `${slot}/files/` } : [];
     });
     const match = spares.findLast((spare) => spare.trees.join() === trees.join());
-    const taken = match ?? spares[0];
+    const taken = match ?? spares.at(-1);
     if (taken === undefined) return undefined;
     this.#copies.delete(taken.work);
-    if (match === undefined) void discard(taken.slot);
-    return match && this.#cache.use(copySlotOf(match.work), nowMs) ? match : undefined;
+    if (!this.#cache.use(copySlotOf(taken.work), nowMs)) return undefined;
+    if (match) return match;
+    const doubted = taken.stamps
+      .entries()
+      .map(([path, it]) => [path, { ...it, isInDoubt: true }] as const);
+    return { ...taken, stamps: new Map(doubted) };
   }
 }
 
@@ -137,7 +141,7 @@ async function untouchedTest(root: string, { stamps, inputs }: Copy): Promise<Pa
   };
   for (const path of inputs) touch(path);
   for (const [path, stamp] of stamps) {
-    const found = stamp.isRacy ? undefined : statAt(root, path);
+    const found = stamp.isInDoubt ? undefined : statAt(root, path);
     if (!found || !isSameInode(found, stamp)) touch(path);
     await takeTurns();
   }
