@@ -39,7 +39,7 @@ interface Deps {
 
 /** Windows and macOS have no `files` user and no mounts, whichever user runs the node. */
 const isRoot = () => portableSystem === null && process.getuid?.() === 0;
-/** With root, lending renews the change time of each file, which then no longer shows what a task has changed. */
+/** With root, lending renews each file's change time, which then no longer shows what a task has changed. */
 const keepsCopies = () => portableSystem === null && !isRoot();
 
 export class AccountDirectories {
@@ -192,15 +192,16 @@ export class AccountDirectories {
    */
   async returnCopy(directory: string, isRetained: boolean): Promise<void> {
     if (!keepsCopies()) return;
-    const { root: path, storage } = this.#deps;
+    const { root: path, storage, discard } = this.#deps;
     using root = storage.open(path);
     const work = `${relative(path, directory)}/work`;
     for (const account of await this.#accounts()) {
       const slot = `${account}/trees/${copySlotOf(basename(directory))}`;
       if (!root.stat(slot)) continue;
+      await discard(join(path, isRetained ? slot : `${slot}/used`));
       const move = () => root.chmod(work, 0o700).then(() => root.rename(work, `${slot}/files`));
-      // The next attempt then makes a new copy.
-      await (isRetained ? root.remove(slot) : move()).catch(() => {});
+      // After a failure, the next attempt makes a new copy.
+      if (!isRetained) await move().catch(() => {});
     }
   }
 

@@ -1,6 +1,6 @@
 /**
- * Remembers the inputs that a replica has deleted or moved, so that its successor does not get them again. The
- * list is a file in the data volume, so it is moved, replicated and backed up with the data. This code is
+ * Remembers the inputs that a replica has deleted or moved, so that its successor does not get them again.
+ * The list is a file in the data volume, so it is moved, replicated and backed up with the data. This code is
  * privileged, and the list is untrusted. Paths are bytes, written as Latin-1.
  */
 
@@ -26,7 +26,7 @@ function lineageOf(path: string): string[] {
 /** Returns a function that finds the version of the input to which a path belongs. */
 function versionFinder({ inputs = [] }: Manifest): (path: string) => string | undefined {
   const versions = new Map(inputs.map(({ path, version }) => [inputPathOf(path), version]));
-  return (path) => versions.get(lineageOf(path).find((it) => versions.has(it)) ?? '');
+  return (path) => lineageOf(path).flatMap((it) => versions.get(it) ?? [])[0];
 }
 
 const inputPathOf = (path: string) => latin1Of(join('/', path).replaceAll(/^\/|\/$/g, ''));
@@ -53,7 +53,7 @@ async function findRemovals(
   const ignored = new Set(manifest.ignored.map(inputPathOf));
   const isSearched = (path: string) => !ignored.has(path) && isRelevant(path);
   const present = new Set<string>();
-  const listed = new Set(['']);
+  const listed = new Set(['.']);
   const absent = new Set<string>();
   for await (const [path, stats] of entriesIn(work, isSearched)) {
     present.add(path);
@@ -65,7 +65,7 @@ async function findRemovals(
     if (stats.isDirectory() ? isReplaced() : isWhiteout(stats)) absent.add(path);
   }
   for (const [path] of placed) {
-    const isMissing = !present.has(path) && listed.has(lineageOf(path)[1] ?? '');
+    const isMissing = !present.has(path) && listed.has(dirname(path));
     if (isMissing && isSearched(path) && !work.stat(bytesOf(path))) absent.add(path);
   }
   const wholeInputs = inputs
@@ -116,7 +116,7 @@ export async function readRemovals(files: Directory, manifest: Manifest): Promis
   return removed.difference(new Set(sent.filter((it) => !removed.has(it)).flatMap(lineageOf)));
 }
 
-/** Deletes the copies of removed inputs. Call it before the volume's files are added, which has the parents. */
+/** Deletes the copies of removed inputs. Call it before the volume's files and directories are added. */
 export async function removeCopies(work: Directory, paths: ReadonlySet<string>): Promise<void> {
   const parents = new Set<string>();
   for (const path of paths) {

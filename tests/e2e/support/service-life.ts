@@ -20,7 +20,7 @@ interface Runtime {
   readonly imageWorkdir?: string;
 }
 
-/** By the name of its service. Each provides the files `lib/seed` and `lib/code`. Inputs also have `lib/inbox/`. */
+/** By the name of its service. Each provides `lib/seed` and `lib/code`. Inputs also have `lib/inbox/`. */
 export const serviceRuntimes = {
   sandbox: { flags: ['--input', 'lib'] },
   overlay: { flags: ['--sync'] },

@@ -120,7 +120,14 @@ for (const [kind, uid] of Object.entries(nodeUsers))
       const script = `${list}; echo x >>d0/0; rm d1/1; mv d2 d$1; mkdir -m 500 new; chmod 700 d1`;
       const directory = project({ ...files, 'job.sh': script });
       const { stdout: expected } = await node.run(directory, 'sh', '-c', list);
-      const args = ['map', '-j1', '--discard-changes', 'sh job.sh {}', ':::', ...'abcdefgh'];
+      const args = [
+        'map',
+        '-j1',
+        '--discard-changes',
+        'sh job.sh {}',
+        ':::',
+        ...'abcdefgh'.split(''),
+      ];
       const { stdout, stderr } = await node.run(directory, 'muster', ...args);
       assert.equal(stdout, expected.repeat(8), stderr);
     });

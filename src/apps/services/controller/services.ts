@@ -40,7 +40,6 @@ import {
 } from '../model/changes.ts';
 import { withCreatedPaths } from '../model/created-paths.ts';
 import { type DataLocation, movedPathFor } from '../model/data-location.ts';
-import { knownServiceOf } from '../model/data-volume.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
 import { type KeptImage, keptImagesOf } from '../model/kept-images.ts';
 import { PlacedLinks } from '../model/placed-links.ts';
@@ -80,6 +79,7 @@ import { planVacancies } from '../model/vacancies.ts';
 import type { DependencyWait } from '../projects/model/coordination.ts';
 import type { ProjectRecord } from '../projects/model/project.ts';
 import { planRelocation } from '../projects/model/relocation.ts';
+import { knownServiceOf } from './known-service.ts';
 import { PulledImages } from './pulled-images.ts';
 
 /** Delay before retrying replicas that did not fit in the task queue. */

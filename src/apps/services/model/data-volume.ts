@@ -5,23 +5,13 @@
  * Invariant: of the current version, only the origin on the volume's node may lack it in its spec.
  */
 
-import { replicaVersionOf } from '../../../core/worker/model/replica-version.ts';
-import type { KnownService } from '../../../domain/tasks/replica-files.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Replica } from './replicas.ts';
-import { replicaSpec, type ServiceRecord, withNewVersion } from './service.ts';
+import { type ServiceRecord, withNewVersion } from './service.ts';
 
 /** Whether the first data that a replica writes becomes the service's data volume. */
 export const mayHoldData = ({ replicas, isEach, isStateless, member }: ServiceRecord): boolean =>
   replicas <= 1 && !isEach && !isStateless && member === undefined;
-
-/** What nodes need to know about a service to keep the files of its replicas. */
-export function knownServiceOf(service: ServiceRecord): KnownService {
-  const { id, name, isStopped, isAsleep, dataVolume } = service;
-  const known = { id, name, may_hold_data: mayHoldData(service) };
-  if (!known.may_hold_data || dataVolume || !(isStopped || isAsleep)) return known;
-  return { ...known, stopped_version: replicaVersionOf(replicaSpec(service)) };
-}
 
 /**
  * Returns the service after a replica has written its first data. If two replicas overlap, as in an update,

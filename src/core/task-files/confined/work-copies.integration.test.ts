@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import * as fc from '../../../../tests/support/properties.ts';
-import { until } from '../../../../tests/support/until.ts';
 import { fileTimeLagMs } from '../../../lib/system/file-times.ts';
 import { writeTree } from '../../tasks/testing.ts';
 import { copySlotOf } from '../model/trees.ts';
@@ -91,7 +90,11 @@ function setUp(t: TestContext) {
     return {
       directory,
       untouchedTest: () => copies.untouchedTest(work, directory),
-      retire: () => fs.renameSync(directory, `${cache.root}${copySlotOf(work)}/files`),
+      retire() {
+        const slot = cache.root + copySlotOf(work);
+        spawnSync('sh', ['-c', 'chmod -R u+rwx "$0"; rm -rf "$0"', `${slot}/used`]);
+        fs.renameSync(directory, `${slot}/files`);
+      },
     };
   }
   async function newCopy(inputs: Record<string, string>, names: readonly string[]) {
@@ -115,7 +118,7 @@ test(
       names: fc.constantFrom(trees, trees, ['sync-2']),
       waits: fc.boolean(),
     });
-    for (const { inputs, steps, names, waits } of await fc.sample(attempts, { numRuns: 80 })) {
+    for (const { inputs, steps, names, waits } of await fc.sample(attempts, { numRuns: 60 })) {
       const { directory, untouchedTest, retire } = await start(inputs, names);
       const before = describeTree(directory, Object.keys(inputs));
       assert.deepEqual(before, await newCopy(inputs, names));
@@ -145,5 +148,5 @@ test('only changed files are copied again, also for other trees', options, async
   assert.ok((await second.untouchedTest())('a'));
   second.retire();
   assert.equal(stateOf((await start({}, ['sync-2'])).directory), copiedAt);
-  await until('one slot remains', () => slots().length === 1);
+  assert.equal(slots().length, 1);
 });

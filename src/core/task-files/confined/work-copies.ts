@@ -3,16 +3,16 @@
  * node without root cannot mount trees, and would otherwise copy the whole project for each item.
  *
  * A copy has a *slot* in the cache. When the attempt is retired, the privileged process moves its working
- * directory to `files/` in the slot. The next attempt deletes what has changed, and copies only that.
+ * directory to `files/` in the slot. The next attempt replaces only what has changed. It leaves the
+ * remains in `used/` of its own slot, which the privileged process deletes.
  *
- * Invariant: an entry is reused only if its inode and change time prove that nothing has touched it, or after a
- * comparison of its content. Paths have one character per byte.
+ * Invariant: an entry is reused only if its inode and change time prove that nothing has touched it, or after
+ * a comparison of its content. Paths have one character per byte.
  */
 import * as fs from 'node:fs';
 import { posix } from 'node:path';
 import { wholeMs } from '../../../domain/tasks/file-tree.ts';
 import { textOfName } from '../../../lib/byte-names.ts';
-import { fileTimeLagMs } from '../../../lib/system/file-times.ts';
 import { copySlotOf } from '../model/trees.ts';
 import { takeTurns } from './file-content.ts';
 import {
@@ -60,21 +60,24 @@ export class WorkCopies {
     });
     this.#copies.delete(work);
     const spare = this.#takeSpare(trees, nowMs);
-    // A task can leave entries that cannot be deleted.
+    const slot = this.#cache.root + copySlotOf(work);
+    fs.mkdirSync(`${slot}/used`, { recursive: true });
+    // The earlier task may have left anything, such as a tree that is too deep for a path.
     const kept = await (spare && reset(spare, roots, inputs).catch(() => undefined));
     if (spare && kept) replace(directory, spare.files, inputs);
-    if (spare) void discard(spare.slot);
+    if (spare) fs.renameSync(spare.slot, `${slot}/used/${spare.work}`);
     const isKept = kept ?? (() => false);
     for (const root of roots) await copyTree(root, directory, { above: [], skips: isKept });
     const stamps = new Map(spare?.stamps.entries().filter(([path]) => isKept(path)));
+    setTime(slot, nowMs);
+    // The time on the file system's own clock.
+    const filledAtMs = fs.lstatSync(slot).ctimeMs;
     await walk(directory, ({ path, stats }) => {
       if (isKept(path)) return false;
       const { ino, ctimeMs } = stats;
-      const isInDoubt = ctimeMs >= Date.now() - fileTimeLagMs;
-      if (!inputs.has(path)) stamps.set(path, { ino, ctimeMs, isInDoubt });
+      if (!inputs.has(path)) stamps.set(path, { ino, ctimeMs, isInDoubt: ctimeMs >= filledAtMs });
       return true;
     });
-    fs.mkdirSync(this.#cache.root + copySlotOf(work), { recursive: true });
     this.#copies.set(work, { trees, stamps, inputs: new Set(inputs.keys()) });
   }
 
@@ -107,20 +110,6 @@ export class WorkCopies {
   }
 }
 
-/** Never rejects. What remains is evicted later. */
-async function discard(slot: string): Promise<void> {
-  const remove = () => fs.promises.rm(slot, { recursive: true });
-  // Some programs create read-only directories, such as Go for its modules.
-  const unlock = () =>
-    walk(`${slot}/`, ({ path, stats }) => {
-      if (stats.isDirectory()) fs.chmodSync(bytePath(`${slot}/`, path), 0o700);
-      return true;
-    });
-  await remove()
-    .catch(() => unlock().then(remove))
-    .catch(() => {});
-}
-
 function statAt(root: string, path: string): fs.Stats | undefined {
   try {
     return fs.lstatSync(bytePath(root, path), { throwIfNoEntry: false });
@@ -149,18 +138,19 @@ async function untouchedTest(root: string, { stamps, inputs }: Copy): Promise<Pa
 }
 
 /**
- * Deletes all entries of a spare copy that may differ from the trees, or are in the way of the new inputs.
+ * Moves the entries out of a spare copy that may differ from the trees, or are in the way of the new inputs.
  * Resolves with a function that tests whether an entry remains as it was, with all below it.
  */
 async function reset(
-  spare: Copy & { readonly files: string },
+  spare: Copy & { readonly slot: string; readonly files: string },
   trees: readonly string[],
   inputs: ReadonlyMap<string, fs.Stats>,
 ): Promise<PathTest> {
-  const { files } = spare;
+  const { slot, files } = spare;
   const inTheWay = new Set([...spare.inputs, ...inputs.keys()]);
   const isUntouched = await untouchedTest(files, { ...spare, inputs: inTheWay });
   const kept = new Set<string>();
+  let removedCount = 0;
   const times = new Map<Buffer, number>();
   await walk(files, async ({ path, stats }) => {
     if (isUntouched(path)) {
@@ -181,8 +171,11 @@ async function reset(
     }
     const stamp = inputs.has(path) ? undefined : spare.stamps.get(path);
     const mayBeSame = tree && stamp && isSameInode(stats, stamp) && isSameFile(stats, original);
-    if (!mayBeSame || !(await hasSameContent(files, textOfName(bytePath('', path)), tree)))
-      await fs.promises.rm(local, { recursive: true });
+    if (mayBeSame && (await hasSameContent(files, textOfName(bytePath('', path)), tree)))
+      return false;
+    // Moving a directory requires write permission on the directory itself.
+    if (stats.isDirectory()) fs.chmodSync(local, 0o700);
+    fs.renameSync(local, `${slot}/${++removedCount}`);
     return false;
   });
   restoreTimes(times);

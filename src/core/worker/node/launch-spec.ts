@@ -22,7 +22,7 @@ import type { RecentResults } from '../../../lib/recent-results.ts';
 import { traceHeaders } from '../../../lib/request-context.ts';
 import { usesNetwork } from '../../scheduler/placement/node-policy.ts';
 import { withProgramCheck } from '../model/program-check.ts';
-import { inputVersionsOf, replicaVersionOf } from '../model/replica-version.ts';
+import { inputVersionsOf, replicaVersionOf } from '../replica-version.ts';
 import type { Prepared } from './attempt-hook.ts';
 import { type LaunchMounts, mountsOf } from './launch-mounts.ts';
 import { rankCommand } from './mpi.ts';

@@ -85,14 +85,7 @@ export function inputsHook(
       const isInTheWay = async () =>
         replaced.length > 0 && (await workFiles.takenPaths(assignment, trees, replaced)).length > 0;
       if (!isMounted || (await isInTheWay())) {
-        const hasTimes = spec.sync === undefined || spec.sync.times !== undefined;
-        const isJob = spec.lifetime !== 'service' && !isForSetup;
-        await unlessAborted(
-          abort,
-          isJob && keepsTimes && hasTimes
-            ? workFiles.reuseCopy(assignment, trees)
-            : workFiles.copyTrees(assignment, trees, [], keepsTimes && hasTimes),
-        );
+        await unlessAborted(abort, copyTrees(workFiles, assignment, trees, isForSetup));
         return undefined;
       }
       // What a setup command has built can depend on synced files that the task never opens.
@@ -107,6 +100,19 @@ export function inputsHook(
       return others.length > 0 ? { trees: others } : undefined;
     },
   };
+}
+
+function copyTrees(
+  workFiles: WorkFiles,
+  assignment: Assignment,
+  trees: readonly string[],
+  isForSetup = false,
+): Promise<void> {
+  const { spec } = assignment;
+  const hasTimes = !keepsState(spec) && (spec.sync === undefined || spec.sync.times !== undefined);
+  return hasTimes && spec.lifetime !== 'service' && !isForSetup
+    ? workFiles.reuseCopy(assignment, trees)
+    : workFiles.copyTrees(assignment, trees, [], hasTimes);
 }
 
 function smallInputsOf(

@@ -1,8 +1,8 @@
 /** Identifies the program and the inputs of a replica, so that a node gives it only the files that fit. */
 import { createHash } from 'node:crypto';
-import type { InputVersion } from '../../../domain/tasks/replica-files.ts';
-import type { TaskSpec } from '../../../domain/tasks/spec.ts';
-import { canonicalJson } from '../../../lib/canonical-json.ts';
+import type { InputVersion } from '../../domain/tasks/replica-files.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { canonicalJson } from '../../lib/canonical-json.ts';
 
 const digestOf = (value: unknown) =>
   createHash('sha256').update(canonicalJson(value)).digest('hex').slice(0, 16);
