@@ -1,6 +1,6 @@
 /** Translates an assignment into the launch that a driver executes. */
 
-import { createHash } from 'node:crypto';
+import { createHash, hash } from 'node:crypto';
 import { posix } from 'node:path';
 import { noProject } from '../../../domain/nodes/shares.ts';
 import { gpuRuntimeOf } from '../../../domain/runtimes/gpu-runtimes.ts';
@@ -16,13 +16,14 @@ import { setupVariables } from '../../../domain/tasks/setup.ts';
 import type { Launch } from '../../../execution/ports.ts';
 import { privilegedReasons } from '../../../execution/runtimes/engine/model/privileges.ts';
 import { runtimeFor } from '../../../execution/runtimes/model/runtimes.ts';
+import type { Sha256 } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { definedFields, lookUp } from '../../../lib/pick.ts';
 import type { RecentResults } from '../../../lib/recent-results.ts';
 import { traceHeaders } from '../../../lib/request-context.ts';
 import { usesNetwork } from '../../scheduler/placement/node-policy.ts';
 import { withProgramCheck } from '../model/program-check.ts';
-import { inputVersionsOf, replicaVersionOf } from '../replica-version.ts';
+import { inputVersionsOf, replicaVersionOf } from '../model/replica-version.ts';
 import type { Prepared } from './attempt-hook.ts';
 import { type LaunchMounts, mountsOf } from './launch-mounts.ts';
 import { rankCommand } from './mpi.ts';
@@ -106,13 +107,15 @@ export async function launchSpecOf(deps: WorkerDeps, request: LaunchRequest): Pr
   };
 }
 
+const sha256: Sha256 = (data) => hash('sha256', data, 'buffer');
+
 /** A project's container keeps its files in its own layer. */
 function replicaOf({
   serviceId: service,
   spec,
 }: Assignment): Pick<Launch, 'replica' | 'containerId'> {
   if (service === undefined || spec.container_id !== undefined) return {};
-  const version = replicaVersionOf(spec);
+  const version = replicaVersionOf(spec, sha256);
   const ignored = [
     progressFile,
     uploadsDirectory,
@@ -124,7 +127,7 @@ function replicaOf({
       service,
       version,
       ignored,
-      inputs: inputVersionsOf(spec),
+      inputs: inputVersionsOf(spec, sha256),
       ...(volume && { volume }),
     },
     ...(containerId && { containerId }),
