@@ -60,8 +60,9 @@ export async function run(): Promise<void> {
       what: 'output from another node',
       min: 0.9,
       peer: (name: string) => rsync(`rig:${directory}/${name}`, 'copy'),
-      async own(name: string) {
-        const write = `yes ${name} | head -c ${mebibytes}M >out`;
+      async own() {
+        // A command that named the local file would receive it as an input.
+        const write = `yes ${randomBytes(8).toString('hex')} | head -c ${mebibytes}M >out`;
         const ms = await runOn('rig', ['--output', 'out', 'sh', '-c', write]);
         // The time in which the task writes its output is not a part of the transfer.
         const { items } = await nas.client.request('GET /tasks');
