@@ -135,11 +135,13 @@ interface ServerSettings {
   readonly clientCount?: number;
 }
 
-/** Resolves when the last client has disconnected. */
+/** Resolves when the last client has disconnected, or the last step of a job that is being stopped. */
 export function serveSteps(job: Job, { address, env, clientCount }: ServerSettings): Promise<void> {
   const { library, privateKey, key, algorithms } = job;
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const clients = new Set<Connection>();
+  /** The clients that run a step. The first node also has an idle connection. */
+  const steps = new Set<Connection>();
   const mayStart = Promise.withResolvers<void>();
   if (clientCount === undefined) mayStart.resolve();
   const handshakes = new FairShare<Socket>(taskLimits.stepHandshakesMax);
@@ -163,9 +165,10 @@ export function serveSteps(job: Job, { address, env, clientCount }: ServerSettin
       }
       serveStep(connection, env, mayStart.promise).catch(() => connection.end());
     });
+    connection.on('session', () => steps.add(connection));
     connection.on('close', () => {
-      // A node that is stopping the job waits only for the steps, not for the first node's idle connection.
-      if (clients.delete(connection) && clients.size <= (job.isStopping() ? 1 : 0)) resolve();
+      steps.delete(connection);
+      if (clients.delete(connection) && (job.isStopping() ? steps : clients).size === 0) resolve();
     });
   };
   const server = createServer(tcpOptions, (socket) => {

@@ -88,6 +88,13 @@ if [ "${_chosen[*]}" = "$MUSTER_SLURM_RANK" ]; then
   if ((_tasks == 1 && !_label && !_minutes && MUSTER_SLURM_RANK == 0)); then _enter 0; exec -- "$@"; fi
 fi
 
+# A node that stops the job suspends the step server, which has to forward the output of the tasks' cleanup.
+# The node sends it SIGTERM when this script exits, so wait until it handles that signal: bit 15 of SigCgt.
+_resumeServer() {
+  kill -CONT $PPID
+  grep -qszxF __slurm /proc/$PPID/cmdline || return 0
+  while grep -qs '^SigCgt:.*[012389ab]...$' /proc/$PPID/status; do sleep 0.02; done
+}
 # Sends a signal to the processes of this step.
 _signal() {
   for _file in $(grep -lszxF "MUSTER_SLURM_STEP=$_token" /proc/[0-9]*/environ); do kill "-$1" "${_file//[!0-9]/}"; done 2>/dev/null
@@ -95,8 +102,7 @@ _signal() {
 # shellcheck disable=SC2064 # Each trap gets its own signal.
 for _name in INT HUP QUIT USR1 USR2 URG XCPU; do trap "_signal $_name" $_name; done
 # A node that stops the job signals the tasks itself, and a second SIGTERM would abort their cleanup.
-# The node also suspends their ancestors, but the step server has to forward the output of that cleanup.
-trap 'if [ ! -e /tmp/.slurm/stopping ]; then _signal TERM; elif ((MUSTER_SLURM_RANK)); then kill -CONT $PPID; fi' TERM
+trap 'if [ ! -e /tmp/.slurm/stopping ]; then _signal TERM; elif ((MUSTER_SLURM_RANK)); then _resumeServer; fi' TERM
 # The step server sends this signal when its client is gone.
 trap '_signal KILL' ABRT
 # The timer reads from a pipe that stays empty, because a `sleep` would outlive the step.
