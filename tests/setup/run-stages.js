@@ -106,8 +106,8 @@ export async function runConcurrently(jobs, run, { jobsAtOnce, extraJobs }) {
 }
 
 /** @param {Job} job */
-function isExclusive({ stage: { alone }, files }) {
-  return alone !== undefined && files.some((file) => file.startsWith(`${alone}/`));
+function isExclusive({ stage: { alone = [] }, files }) {
+  return files.some((file) => alone.some((path) => file === path || file.startsWith(`${path}/`)));
 }
 
 /** @param {string} name */

@@ -95,9 +95,12 @@ test('exclusive files start after all other jobs have finished', async () => {
       `import { test } from 'node:test'; import { existsSync, writeFileSync } from 'node:fs'; test('it', () => { ${code} });`,
     );
   }
-  const stage = { name: 'both', about: '', tests: ['early', 'late'], alone: 'early' };
-  const { outcomes, flaky } = await runStages([stage], { ...context, jobsAtOnce: 1 });
-  assert.deepEqual([outcomes.map(({ passed }) => passed), flaky], [[1, 1], []]);
+  for (const path of ['early', 'early/a.test.ts']) {
+    rmSync(join(root, 'ended'), { force: true });
+    const stage = { name: 'both', about: '', tests: ['early', 'late'], alone: [path] };
+    const { outcomes, flaky } = await runStages([stage], { ...context, jobsAtOnce: 1 });
+    assert.deepEqual([outcomes.map(({ passed }) => passed), flaky], [[1, 1], []], path);
+  }
 });
 
 test('additional jobs start only while the machine has spare CPU time, and up to a maximum', async () => {

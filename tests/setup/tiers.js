@@ -46,7 +46,12 @@ export const endToEndPaths = {
   pools: ['e2e/nodes/pools'],
   privileged: ['e2e/security/privileges'],
   recovery: ['e2e/services/service-recovery'],
-  scheduler: ['e2e/tasks/arrays', 'e2e/tasks/bundles', 'e2e/tasks/unequal-machines'],
+  scheduler: [
+    'e2e/tasks/arrays',
+    'e2e/tasks/bundles',
+    'e2e/tasks/bundle-costs',
+    'e2e/tasks/unequal-machines',
+  ],
   secrets: ['e2e/services/secrets'],
   services: ['e2e/services/services', 'e2e/services/replica-files'],
   shares: ['e2e/shares/shares', 'e2e/shares/batches'],

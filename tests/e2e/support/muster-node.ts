@@ -187,6 +187,14 @@ export class MusterNode {
     return untilChildOf(this.#daemon);
   }
 
+  privilegedPid(): number {
+    const found = this.machine
+      .processes()
+      .find(({ commandLine: line }) => line.includes(' __privileged ') && !line.includes('sh -c'));
+    assert.ok(found, `${this.name} has no privileged process`);
+    return found.pid;
+  }
+
   /** Freezes the daemon with SIGSTOP until `resume` is called. */
   async pause(): Promise<void> {
     process.kill(await this.pid(), 'SIGSTOP');

@@ -1,8 +1,7 @@
-/** End-to-end tests of short tasks in bundles: their cost, and their results through failures. */
+/** End-to-end tests of short tasks in bundles: their files and output, also through failures. */
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
 import {
   closeSync,
   constants,
@@ -22,30 +21,6 @@ import { type TestBed, untilOnline, useTestBed } from '../support/test-bed.ts';
 
 const env = { MUSTER_WORKER_CPUS: '2' };
 const numbers = (count: number) => Array.from({ length: count }, (_, at) => String(at + 1));
-
-function privilegedPid({ machine }: MusterNode): number {
-  const found = machine
-    .processes()
-    .find(({ commandLine: line }) => line.includes(' __privileged ') && !line.includes('sh -c'));
-  assert.ok(found);
-  return found.pid;
-}
-
-/** Traces the existing threads of a process. Returns a function that stops, and lists their system calls. */
-async function trace(pid: number, file: string) {
-  const threads = readdirSync(`/proc/${pid}/task`).map((id) => `-p${id}`);
-  const tracer = spawn('strace', ['-qq', '-e', 'raw=all', '-o', file, ...threads], {
-    stdio: 'ignore',
-  });
-  await until('strace has attached', () =>
-    /TracerPid:\s+[1-9]/.test(readFileSync(`/proc/${pid}/status`, 'utf8')),
-  );
-  return async () => {
-    tracer.kill();
-    await once(tracer, 'exit');
-    return readFileSync(file, 'utf8').match(/(?<=^\d+ +)\w+(?=\()/gm) ?? [];
-  };
-}
 
 describe('short tasks on one node', () => {
   let bed: TestBed;
@@ -107,23 +82,6 @@ describe('short tasks on one node', () => {
       stdout.trim().split('\n'),
       numbers(80).map((name) => `755 3 755 2 ${name}`),
     );
-  });
-
-  test('an item costs at most half a commit and 100 system calls of root', async () => {
-    const count = 1000;
-    // One process at a time: tracing root slows every item, so that fewer of them would share a commit.
-    const callsOf = async (pid: number) => {
-      const stop = await trace(pid, join(bed.directory, `${pid}.trace`));
-      await map(numbers(count), 'true');
-      return await stop();
-    };
-    const calls = (await callsOf(privilegedPid(node))).length / count;
-    // Each commit syncs at least once.
-    const syncs =
-      (await callsOf(await node.pid())).filter((name) => name.endsWith('sync')).length / count;
-    const summary = `${calls} system calls and ${syncs} syncs per item`;
-    console.log(summary);
-    assert.ok(calls > 0 && calls <= 100 && syncs > 0 && syncs <= 0.5, summary);
   });
 });
 
@@ -267,7 +225,7 @@ describe('short tasks of two accounts on two nodes', { skip: testDiskSkipReason(
 
   test('no command runs twice when the privileged process is killed', async () => {
     assert.deepEqual(
-      await runThrough(async () => process.kill(privilegedPid(worker), 'SIGKILL')),
+      await runThrough(async () => process.kill(worker.privilegedPid(), 'SIGKILL')),
       allOnce,
     );
   });

@@ -94,10 +94,7 @@ describe('interrupted input', () => {
     const script = 'echo "ready$MUSTER_ATTEMPT_NUMBER"; read -r status; exit "$status"';
     const client = controller.startAtTerminal([...run, '-c', `'${script}'`]);
     await until('the first attempt is shown', () => client.stdout.includes('ready1'));
-    const privileged = controller.machine
-      .processes()
-      .find(({ commandLine: line }) => line.includes(' __privileged ') && !line.includes('sh -c'));
-    process.kill(privileged?.pid ?? assert.fail('no privileged process'), 'SIGKILL');
+    process.kill(controller.privilegedPid(), 'SIGKILL');
     await until('the second attempt is shown', () => client.stdout.includes('ready2'));
     client.child.stdin?.write('7\n');
     assert.equal((await client.ended).exitCode, 7);
