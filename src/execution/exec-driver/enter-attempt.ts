@@ -26,12 +26,8 @@ import { type Attempt, directoryName, pidOfRunner } from './attempt.ts';
 import { KnownProcesses } from './attempt-processes.ts';
 import { enterFilterFile, namespacesFilterFile } from './host/host.ts';
 import type { ExecHost } from './host/host-types.ts';
-import {
-  type Rlimits,
-  readTerminalCommand,
-  renderUlimits,
-  shellVariable,
-} from './launch/launch-script.ts';
+import { type Rlimits, renderUlimits, shellVariable } from './launch/launch-script.ts';
+import { readTerminalCommand } from './launch/terminal-placeholder.ts';
 import { attemptOomScore, shellQuote } from './runner/runner.ts';
 
 const environmentBytesMax = 1 << 20;
@@ -96,7 +92,7 @@ export async function enterAttempt(
     env: [...env, [attemptVariable, attempt.name]],
     // An image may specify a different working directory.
     directory: hasSandbox ? (new Map(env).get('PWD') ?? '/work') : work,
-    command: isMainCommand ? await readTerminalCommand(pid) : command,
+    command: isMainCommand ? await readTerminalCommand(pid, clock) : command,
     overrides: [...(isConfined ? renderUlimits(rlimits) : []), ...overrides],
     hasSandbox,
     mode,

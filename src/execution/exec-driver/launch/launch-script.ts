@@ -1,7 +1,5 @@
 /** Renders the shell scripts that start an attempt. */
 
-import { readFile } from 'node:fs/promises';
-import { MusterError } from '../../../lib/errors.ts';
 import { attemptVariable } from '../../../lib/system/process-table.ts';
 import type { SandboxHost } from '../host/host-types.ts';
 import { oomScoreOf, shellQuote } from '../runner/runner.ts';
@@ -263,37 +261,4 @@ function sandboxRedirects(
   const path = (name: string) => shellQuote(`${directory}/${name}`);
   const long = command.length > sandboxArgsMax ? ` ${commandFd}<${path('command')}` : '';
   return `${long}${secrets} ${status}>>${shellQuote(journal)} ${seccomp}<${shellQuote(seccompFile)} ${options}<${path('sandbox-options')}`;
-}
-
-/**
- * The placeholder process's script. It first reads a line that marks the start of the terminal's
- * command. It then ignores signals, which are meant for that command, reads the command's exit
- * status, and exits with it.
- */
-const script = [
-  'read -r begun',
-  "trap '' TERM INT HUP QUIT USR1 USR2",
-  'read -r status',
-  'exit "${status:-129}"',
-].join('; ');
-
-/**
- * Returns the placeholder process for an attempt whose command runs on a terminal. See
- * `Launch.terminal`.
- */
-export function terminalPlaceholder(command: readonly string[]): readonly string[] {
-  return ['sh', '-c', script, 'sh', ...command];
-}
-
-/**
- * Recovers the real command from a placeholder's command line, which may start with a wrapper's
- * arguments.
- *
- * @throws NOT_FOUND if the process is not a placeholder
- */
-export async function readTerminalCommand(pid: number): Promise<readonly string[]> {
-  const args = (await readFile(`/proc/${pid}/cmdline`, 'utf8')).split('\0');
-  const at = args.indexOf(script);
-  if (at < 0) throw new MusterError('NOT_FOUND', 'this attempt is not waiting for a terminal');
-  return args.slice(at + 2, -1);
 }

@@ -8,14 +8,11 @@ import { Directory } from '../../../lib/linux/directory.ts';
 import { runProgram } from '../../../lib/system/programs.ts';
 import { deviceNumbers } from '../../exec-driver/host/device-numbers.ts';
 import type { ExecHost, SandboxHost } from '../../exec-driver/host/host-types.ts';
-import {
-  renderLongCommand,
-  sandboxFds,
-  terminalPlaceholder,
-} from '../../exec-driver/launch/launch-script.ts';
+import { renderLongCommand, sandboxFds } from '../../exec-driver/launch/launch-script.ts';
 import { commandEnvironment, statDevice } from '../../exec-driver/launch/prepare-directory.ts';
 import { secretFiles, secretsMountPath } from '../../exec-driver/launch/secret-files.ts';
 import { execError, readError } from '../../exec-driver/launch/start-errors.ts';
+import { terminalPlaceholder } from '../../exec-driver/launch/terminal-placeholder.ts';
 import { gpuDirectory, gpuVariables } from '../../gpu/model.ts';
 import { renderHosts } from '../../model/hosts-file.ts';
 import { hostEntriesOf, readNodeFile } from '../../network/host-names.ts';

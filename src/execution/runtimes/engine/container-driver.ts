@@ -11,7 +11,6 @@ import { errorText, MusterError, succeeds, toMusterError } from '../../../lib/er
 import { freezerOf } from '../../../lib/linux/cgroup-freezer.ts';
 import { type UsageReader, usageReaderOf } from '../../../lib/linux/cgroups.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
-import type { Clock } from '../../../lib/ports/clock.ts';
 import { KeyedSlots } from '../../../lib/slots.ts';
 import { pause } from '../../../lib/system/clock.ts';
 import {
@@ -21,9 +20,9 @@ import {
   sendSignal,
 } from '../../../lib/system/process-table.ts';
 import type { HeldImage } from '../../../platform/link/ports.ts';
-import { readTerminalCommand } from '../../exec-driver/launch/launch-script.ts';
 import { giveWorkTo } from '../../exec-driver/launch/prepare-directory.ts';
 import { removeSecrets } from '../../exec-driver/launch/secret-files.ts';
+import { readTerminalCommand } from '../../exec-driver/launch/terminal-placeholder.ts';
 import { LogWatch } from '../../exec-driver/output/log-watch.ts';
 import { discardOldestOutput, logBytes } from '../../exec-driver/output/oldest-output.ts';
 import { leaseEnd, writeLease, writeLeasedGroup } from '../../exec-driver/runner/runner.ts';
@@ -88,8 +87,6 @@ const pauseRetryMs = 20_000;
 const firstStartPollMs = 200;
 /** How long the copier may take for the last output of a container that is not running. */
 const flushMsMax = 5000;
-const execPollMs = 50;
-const execPollsMax = 200;
 const firstLeaseMs = 30_000;
 /** How long `stop` waits for an engine that does not respond. */
 const stopKillMsMax = 5000;
@@ -715,9 +712,7 @@ export class ContainerDriver implements Driver, RuntimeImages {
     await fillToolboxFor(attempt.directory, command);
     const isMainCommand = command.length === 0 && record.terminal === true;
     const requested = command.length === 0 ? ['sh'] : command;
-    const plain = isMainCommand
-      ? await commandBesideWithRetry(pid, this.#options.clock)
-      : requested;
+    const plain = isMainCommand ? await readTerminalCommand(pid, this.#options.clock) : requested;
     const args = withSecretsOf(record, plain);
     const { program } = this.#host.engine ?? noEngine();
     if (user !== undefined && record.hasFixedUser) {
@@ -811,21 +806,6 @@ function withSecretsOf(
 ): readonly string[] {
   const hasSecrets = secretsDirectory !== undefined && command[0] !== toolboxLoader;
   return hasSecrets ? withSecretVariables(command) : command;
-}
-
-/**
- * Retries `readTerminalCommand`, because the engine reports a container as running just before its init
- * process has called exec.
- */
-async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readonly string[]> {
-  for (let polls = 1; ; polls++) {
-    try {
-      return await readTerminalCommand(pid);
-    } catch (error) {
-      if (polls === execPollsMax || readProcessStat(pid) === undefined) throw error;
-    }
-    await pause(clock, execPollMs);
-  }
 }
 
 function capabilitiesOf(

@@ -17,7 +17,7 @@ import {
 import { helperEnvironment } from '../../../lib/system/programs.ts';
 import { type Attempt, pidOfRunner } from '../../exec-driver/attempt.ts';
 import type { ExecHost, OciPrograms } from '../../exec-driver/host/host-types.ts';
-import { readTerminalCommand } from '../../exec-driver/launch/launch-script.ts';
+import { readTerminalCommand } from '../../exec-driver/launch/terminal-placeholder.ts';
 import { attemptOomScore, shellQuote } from '../../exec-driver/runner/runner.ts';
 import { signalBelowWrapper } from '../../exec-driver/signal-attempt.ts';
 import { type StopSignal, signalNumber } from '../../images/model/documents.ts';
@@ -180,7 +180,7 @@ export async function enterContainer(
   const hasTerminal = mode === 'terminal';
   const shell = hasTerminal ? defaultShell : ['/bin/sh'];
   const requested = command.length > 0 ? command : shell;
-  const args = isMainCommand ? await readTerminalCommand(first.pid) : requested;
+  const args = isMainCommand ? await readTerminalCommand(first.pid, clock) : requested;
   const text =
     Object.keys(settings).length > 0 && (await execProcess(first, args, hasTerminal, settings));
   const isPrivileged = record.container?.launcher !== undefined;
